@@ -29,7 +29,7 @@ OPENSSL_INCLUDE_DIR=$(pkg-config --variable=includedir openssl)
 install -D --compare -m 644 -t "$OPENSSL_LIB_DIR" "${archives[@]}"
 export OPENSSL_STATIC=1 OPENSSL_LIB_DIR OPENSSL_INCLUDE_DIR
 
-options=(--locked --profile shipped --features iceberg,kafka --bin jetsink)
+options=(--locked --package jetsink --profile shipped --features iceberg,kafka --bin jetsink)
 if [ "${1:-}" = --static ]; then
     # Only the last step gets the flag, so both programs share all compiled libraries.
     cargo rustc "${options[@]}" -- -C target-feature=+crt-static

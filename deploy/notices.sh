@@ -26,6 +26,7 @@ compiled_in, rest = set(), needs[ours]
 while rest:
     compiled_in.update(rest)
     rest = [need for package in rest for need in needs[package] if need not in compiled_in]
+compiled_in -= set(metadata["workspace_members"])
 
 def own_texts(package):
     folder = pathlib.Path(package["manifest_path"]).parent

@@ -63,15 +63,24 @@ ended() { ! kill -0 "$1" 2>/dev/null; }
 server=$(python3 "$top/tests/nats_server.py")
 
 say "1. Build jetsink (this takes a while the first time)"
-# With a test among the targets, Cargo chooses the features of `cargo test`, which can then reuse this build.
-# The incremental cache would only slow this one build.
-CARGO_INCREMENTAL=0 cargo build --locked --bin jetsink --test tidy --manifest-path "$top/Cargo.toml" --message-format json-render-diagnostics >"$folder/build.json"
-jetsink=$(python3 - "$folder/build.json" <<'PYTHON'
+if [ -n "${JETSINK_FULL_BUILD:-}" ]; then
+    # .ci/run has built the full suite.
+    jetsink=$top/target/debug/jetsink
+else
+    # The build has only the sink of this demo. With a test among the targets, Cargo gives the libraries the features that they
+    # have in `cargo test`, which can then reuse them. The incremental cache would only slow this one build.
+    features=()
+    [ "$sink" = file ] || features=(--features "jetsink/$sink")
+    CARGO_INCREMENTAL=0 cargo build --locked --no-default-features ${features[@]+"${features[@]}"} \
+        --package jetsink --bin jetsink --package jetsink-compile-fail --test compile_fail \
+        --manifest-path "$top/Cargo.toml" --message-format json-render-diagnostics >"$folder/build.json"
+    jetsink=$(python3 - "$folder/build.json" <<'PYTHON'
 import json, sys
 built = [json.loads(line) for line in open(sys.argv[1]) if line.startswith("{")]
 print([one["executable"] for one in built if one.get("executable") and one["target"]["name"] == "jetsink"][-1])
 PYTHON
 )
+fi
 "$jetsink" --version
 jetsink=${jetsink#"$PWD/"}
 

@@ -48,6 +48,8 @@ for format in deb rpm; do target/tools/nfpm package --config deploy/packages/nfp
 target/tools/cargo-cyclonedx cyclonedx --quiet --format json --spec-version 1.5 --no-build-deps --features iceberg,kafka --override-filename sbom
 deploy/c_libraries.py sbom sbom.json
 sed "s,file://$PWD,file:///jetsink," sbom.json >"$output/jetsink-$VERSION.cdx.json"
+# The tool describes each crate of the workspace.
+find src tests -name sbom.json -delete
 rm sbom.json
 cp "$files/NOTICES" "$output/"
 cd "$output"

@@ -21,9 +21,8 @@
 //! | loading a configuration | [`config::load`], [`config::parse`] |
 //! | judging a message without a server | [`stages::Gate`], with [`delivery::Gate`] |
 //!
-//! These items and the types that they mention are the whole API. With the feature `testing`, the
-//! other modules are public for the tests in `tests/`, and can change at any time.
-//! docs/internals/architecture.md maps them.
+//! These items and the types that they mention are the whole API. The other crates of the workspace
+//! can change at any time; docs/internals/architecture.md maps them.
 //!
 //! # Example
 //! Load a configuration and run two messages through its stages. Neither step needs a server.
@@ -56,93 +55,95 @@
 //! assert_eq!(rejection.reason, ReasonCode::PayloadTooLarge);
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
-//!
-//! # Invariants
-//! - A message is acknowledged only after the sink has stored it, its dead letter is confirmed, or
-//!   it was skipped on purpose (docs/internals/guarantees.md).
-//! - Stages check a message without I/O and without the clock. Sinks cannot settle messages.
-//! - Only `nats` uses async-nats. Only its pull loop and the test model make deliveries.
-//! - Every queue on the data path is bounded. `Drop` never sends.
-//! - The only global mutable state is a cache of the system's CA certificates, the name of each
-//!   thread's pipeline, and the function that opens a custom sink.
 
-// The proof that a pipeline's task is `Send` can exceed the default in an incremental build.
-#![recursion_limit = "256"]
-#![cfg_attr(
-    not(feature = "testing"),
-    allow(unreachable_pub, reason = "such items are public for the tests"),
-    warn(unnameable_types)
-)]
-#![cfg_attr(
-    not(feature = "default"),
-    allow(
-        dead_code,
-        unused_imports,
-        unused_variables,
-        reason = "a build with fewer sinks leaves behind what only the others use"
-    )
-)]
+/// Runs the daemon from another program, also with a sink of that program.
+pub mod app {
+    use std::path::PathBuf;
+    use std::process::ExitCode;
 
-/// Re-exports items for the crate, and with the feature `testing` also for the tests in `tests/`.
-macro_rules! internal {
-    (use $($tree:tt)*) => {
-        #[cfg(feature = "testing")]
-        pub use $($tree)*
-        #[cfg(not(feature = "testing"))]
-        pub(crate) use $($tree)*
+    use jetsink_config::Loaded;
+    use serde::de::DeserializeOwned;
+
+    pub use jetsink_sinks_custom::{CustomSink as Sink, Message, SinkError};
+
+    /// Runs the daemon until it is told to stop.
+    #[must_use]
+    pub fn run(file: PathBuf, loaded: Loaded) -> ExitCode {
+        crate::name_commit();
+        jetsink_daemon::run(file, loaded)
+    }
+
+    /// Runs the `jetsink` command in the arguments of this process, with a [`Sink`] of your own for
+    /// `sink.type = "custom"`. Call it from `main`, outside a runtime.
+    ///
+    /// `open` gets the table `[sink.custom]` as your type. jetsink calls it for each pipeline, after a
+    /// reload, and after a failed write. If it fails or takes 30 seconds, jetsink tries again, and the messages wait in the
+    /// stream. docs/guides/writing-a-sink.md has a whole program.
+    #[must_use]
+    pub fn main_with_sink<Settings: DeserializeOwned + 'static, S: Sink>(
+        open: impl AsyncFn(Settings) -> Result<S, SinkError> + Send + Sync + 'static,
+    ) -> ExitCode {
+        jetsink_sinks_custom::register(open);
+        crate::cli::main()
+    }
+}
+
+/// Times, and the reasons of rejections.
+pub mod base {
+    /// Points in time.
+    pub mod clock {
+        pub use jetsink_base::clock::Timestamp;
+    }
+
+    /// The stable codes that say why a message was rejected.
+    pub mod reason {
+        pub use jetsink_base::reason::{ErrorType, ReasonCode, Stage};
+    }
+}
+
+#[doc(hidden)]
+pub mod cli {
+    /// Runs the `jetsink` command in the arguments of this process.
+    #[must_use]
+    pub fn main() -> std::process::ExitCode {
+        crate::name_commit();
+        jetsink_cli::main()
+    }
+}
+
+/// Loads a configuration.
+pub mod config {
+    pub use jetsink_config::{
+        ConfigError, Environment, Loaded, Place, Problem, Settings, load, parse,
     };
 }
 
-pub mod app;
-pub mod base;
-#[doc(hidden)]
-pub mod cli;
-pub mod config;
-pub mod delivery;
-pub mod message;
-pub mod stages;
+/// What a gate decides about a message.
+pub mod delivery {
+    pub use jetsink_delivery::{Effect, Gate, Judgement, Rejection, Verdict};
+}
 
-mod admin;
-mod console;
-mod daemon;
-mod operations;
+/// One message, in its two forms.
+pub mod message {
+    /// The message as the server delivered it.
+    pub mod envelope {
+        pub use jetsink_message::envelope::{
+            Body, Envelope, HeaderBlockError, Headers, Identity, Metadata, SharedMetadata,
+            SourceNames,
+        };
+    }
 
-// Private, except for the tests. So a build without `testing` reports code that only tests use.
-#[cfg(feature = "testing")]
-pub mod dead_letter;
-#[cfg(not(feature = "testing"))]
-mod dead_letter;
-#[cfg(feature = "testing")]
-pub mod diagnostics;
-#[cfg(not(feature = "testing"))]
-mod diagnostics;
-#[cfg(feature = "testing")]
-pub mod disposition;
-#[cfg(not(feature = "testing"))]
-mod disposition;
-#[cfg(feature = "testing")]
-pub mod jetstream;
-#[cfg(not(feature = "testing"))]
-mod jetstream;
-#[cfg(feature = "testing")]
-pub mod nats;
-#[cfg(not(feature = "testing"))]
-mod nats;
-#[cfg(feature = "testing")]
-pub mod pipeline;
-#[cfg(not(feature = "testing"))]
-mod pipeline;
-#[cfg(feature = "testing")]
-pub mod runner;
-#[cfg(not(feature = "testing"))]
-mod runner;
-#[cfg(feature = "testing")]
-pub mod sinks;
-#[cfg(not(feature = "testing"))]
-mod sinks;
-#[cfg(feature = "testing")]
-pub mod telemetry;
-#[cfg(not(feature = "testing"))]
-mod telemetry;
-#[cfg(feature = "testing")]
-pub mod testing;
+    /// The message with its parsed body.
+    pub mod record {
+        pub use jetsink_message::record::{Content, Record};
+    }
+}
+
+/// The checks, the transform and the encryption before the sink.
+pub mod stages {
+    pub use jetsink_stages::{Gate, GateError, GateSettings};
+}
+
+fn name_commit() {
+    jetsink_telemetry::set_commit(env!("JETSINK_COMMIT"));
+}

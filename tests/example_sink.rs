@@ -5,23 +5,22 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::value::{Checks, is_not_set};
+use jetsink_delivery::{BoxFuture, Guarantee, Sink, SinkProfile, Turn, WriteBatch, WriteReport};
+use jetsink_disposition::{Destination, Fault, PartialOutages, Refusal};
+use jetsink_message::envelope::SourceNames;
+use jetsink_message::record::{PayloadMode, Record, RecordContent, RecordEncoder};
+use jetsink_sinks_contract::deletes::DeleteHandling;
+use jetsink_sinks_contract::{
+    DeliveryNeeds, DestinationKind, FactsContext, LateWrite, OpenError, Sharing, SinkAddress,
+    SinkFacts, SinkSettings,
+};
+use jetsink_sinks_kit::driver::{self, Call, Grouping, Writer};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::fs::File;
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::Mutex;
-
-use crate::base::value::{Checks, is_not_set};
-use crate::delivery::{BoxFuture, Guarantee, Sink, SinkProfile, Turn, WriteBatch, WriteReport};
-use crate::disposition::{Destination, Fault, PartialOutages, Refusal};
-use crate::message::envelope::SourceNames;
-use crate::message::record::{PayloadMode, Record, RecordContent, RecordEncoder};
-use crate::sinks::deletes::DeleteHandling;
-use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
-use crate::sinks::{
-    DeliveryNeeds, DestinationKind, FactsContext, LateWrite, OpenError, Sharing, SinkAddress,
-    SinkFacts, SinkSettings,
-};
 
 /// `[sink.append]`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -166,9 +165,11 @@ impl Sink for AppendSink {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_conformance::Rig;
+    use jetsink_message::envelope::Envelope;
+    use jetsink_sinks_kit::conformance::{large_message, message};
+
     use super::*;
-    use crate::message::envelope::Envelope;
-    use crate::testing::conformance::{self, Rig, large_message, message};
 
     /// The sequences in the file, line by line.
     fn stored(path: &std::path::Path) -> Vec<u64> {
@@ -183,7 +184,7 @@ mod tests {
 
     #[tokio::test]
     async fn append_conforms() {
-        conformance::run(async || {
+        jetsink_conformance::run(async || {
             let folder = tempfile::tempdir().unwrap();
             let settings = AppendSettings {
                 path: folder.path().join("messages"),

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # The full suite, or a part of it. tests/run.sh calls this script, and lists its arguments.
 set -uo pipefail
+shopt -s extglob
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit 1
 # shellcheck source=/dev/null
@@ -14,7 +15,9 @@ failed=()
 failures=target/failures.log
 rm -f "$failures"
 programs=target/test-programs
-mapfile -t slow_tests < <(grep -v '^#' tests/slow.txt)
+everything=(--locked --workspace --features _full-tests)
+# The programs that a plain `cargo test` does not have.
+of_full_suite='allocations|integration|reference|stored|stress'
 # Cargo would pass this variable to the test programs.
 export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-$(sed -n 's/^PROPTEST_RNG_SEED = "\(.*\)"/\1/p' .cargo/config.toml)}
 session=
@@ -110,68 +113,77 @@ choose_sink() {
     esac
 }
 
-# Builds all test programs, and lists the name and the path of each in $programs. The stages then
-# start the programs without Cargo, so they never wait for its lock.
+# Builds all test programs, and lists the name, the path and the package's directory of each in
+# $programs. The stages then start the programs without Cargo, so they never wait for its lock.
 build() {
-    cargo test --locked --features _full-tests --no-run --message-format json-render-diagnostics |
-        jq --raw-output 'select(.profile.test and .executable) | "\(.target.name) \(.executable)"' |
+    cargo test "${everything[@]}" --no-run --message-format json-render-diagnostics |
+        jq --raw-output 'select(.profile.test and .executable)
+            | [.target.name, .executable, (.manifest_path | rtrimstr("/Cargo.toml"))] | @tsv' |
         sort >"$programs" && [ -s "$programs" ]
 }
 
 # Runs test programs one after the other. Arguments: a pattern for their names, and the arguments
-# for each.
+# for each. `launcher` can name a command that starts them.
 run_programs() {
-    local pattern=$1 name path status=0
+    local pattern=$1 name path package status=0
     shift
-    while read -r name path; do
+    while IFS=$'\t' read -r name path package; do
         # shellcheck disable=SC2053 # The right side is a pattern.
         [[ $name == $pattern ]] || continue
         printf '\nRunning %s\n' "$name"
-        # The variable is not exported, because Cargo would then rebuild some dependencies.
-        CARGO_MANIFEST_DIR=$PWD recorded alone "$path" "$@" </dev/null || status=1
+        recorded alone env --chdir="$package" CARGO_MANIFEST_DIR="$package" \
+            ${launcher:+"$launcher"} "$path" "$@" </dev/null || status=1
     done <"$programs"
     return "$status"
 }
 
 cargo_test() {
-    recorded alone cargo test --locked --features _full-tests --no-fail-fast "$@"
+    recorded alone cargo test "${everything[@]}" --no-fail-fast "$@"
 }
 
 test_sink() {
     tests/tools.sh "${install[@]}" kafka-build nats-server nats-server-2.9 "${servers[@]}" &&
-        cargo_test --lib --test end_to_end --test integration -- --skip timing:: --skip nightly:: "${filters[@]}"
+        cargo_test --test end_to_end --test integration -- --skip timing:: --skip nightly:: "${filters[@]}" &&
+        cargo test --locked --package "jetsink-sinks-${name//_/-}"
 }
 
-# The filters put each test into one of the stages timing, jvm, ordinary, nightly and servers.
+# The suites of a plain `cargo test`.
+test_default() {
+    local new status=0
+    new=$(tests/nats_server.py new) || return
+    JETSINK_NATS_SERVER=$new run_programs "!($of_full_suite)" || status=1
+    cargo_test --doc || status=1
+    return "$status"
+}
+
+# The filters put each further test into one of the stages timing, jvm, ordinary and servers.
 test_timing() {
-    run_programs '*' --test-threads "$(nproc)" timing::
+    run_programs "@($of_full_suite)" --test-threads "$(nproc)" timing::
 }
 
 test_jvm() {
-    run_programs '*' jvm:: --skip timing::
+    run_programs "@($of_full_suite)" jvm:: --skip timing::
 }
 
 test_ordinary() {
-    local new old name status=0 skips=(--skip timing:: --skip jvm:: --skip nightly::)
-    for name in "${slow_tests[@]}"; do skips+=(--skip "$name"); done
+    local new old status=0 skips=(--skip timing:: --skip jvm:: --skip nightly::)
     new=$(tests/nats_server.py new) && old=$(tests/nats_server.py old) || return
-    JETSINK_NATS_SERVER=$new run_programs '*' "${skips[@]}" || status=1
+    local -x JETSINK_NATS_SERVER=$new JETSINK_NATS_SERVER_OLD=$old
+    launcher=$PWD/tests/each_test.py run_programs integration "${skips[@]}" || status=1
+    run_programs "@(${of_full_suite/integration|/})" "${skips[@]}" || status=1
     JETSINK_NATS_SERVER=$old run_programs end_to_end || status=1
     return "$status"
 }
 
-# Runs the slow tests, and repeats scenarios of the ordinary stage with more seeds, more messages or
-# for longer.
+# Repeats scenarios of the other stages with more seeds, more messages or for longer.
 test_nightly() {
-    local new status=0
-    new=$(tests/nats_server.py new) || return
-    JETSINK_NATS_SERVER=$new run_programs '*' "${slow_tests[@]}" || status=1
+    local status=0
     JETSINK_NIGHTLY=1 run_programs simulation seeds::seeded_runs url_order::the_order poison_anywhere flaps_for_hours || status=1
     JETSINK_LEDGER_MESSAGES=20000 JETSINK_KILLS=10 run_programs integration ledger::crashes || status=1
     JETSINK_LEDGER_MESSAGES=20000 JETSINK_KILLS=4 run_programs integration ledger::backlog --skip timing:: || status=1
     JETSINK_LEDGER_MESSAGES=20000 JETSINK_KILLS=4 run_programs integration ledger::backlog::timing:: || status=1
     JETSINK_TRIGGER_SEEDS=200 run_programs integration triggers::seeded || status=1
-    JETSINK_REDRIVE_SEEDS=10000 run_programs jetsink redrive::model_test || status=1
+    JETSINK_REDRIVE_SEEDS=10000 run_programs jetsink_operations redrive::model_test || status=1
     return "$status"
 }
 
@@ -202,16 +214,17 @@ test_databases() {
     return "$status"
 }
 
-# Lints the smallest build and the documentation, and checks that each optional part compiles without the others.
+# Lints the benchmarks, the smallest build and the documentation, and checks that each optional part compiles without the others.
 check_features() {
     local features feature status=0
-    CARGO_INCREMENTAL=0 cargo clippy --locked --no-default-features -- -D warnings || status=1
-    RUSTDOCFLAGS="-D warnings" cargo doc --locked --no-deps --features iceberg,kafka || status=1
+    CARGO_INCREMENTAL=0 cargo clippy "${everything[@]}" --benches -- -D warnings || status=1
+    CARGO_INCREMENTAL=0 cargo clippy --locked --package jetsink --no-default-features -- -D warnings || status=1
+    RUSTDOCFLAGS="-D warnings" cargo doc --locked --no-deps --package jetsink --features iceberg,kafka || status=1
     features=$(cargo metadata --locked --no-deps --format-version 1 |
-        jq --raw-output '.packages[0].features | .default + .["_full-tests"] - ["default"] | .[]') || return
+        jq --raw-output '.packages[] | select(.name == "jetsink").features | .default + ["iceberg", "kafka"] | .[]') || return
     for feature in $features; do
         printf '\nChecking the feature %s\n' "$feature"
-        CARGO_INCREMENTAL=0 cargo check --locked --no-default-features --features "$feature" || status=1
+        CARGO_INCREMENTAL=0 cargo check --locked --package jetsink --no-default-features --features "$feature" || status=1
     done
     return "$status"
 }
@@ -228,9 +241,9 @@ for word in "$@"; do
     case $word in
         --install) install=(--install) ;;
         --built) is_built=yes ;;
-        full) stages+=(tools manifests release build doctests timing jvm ordinary) ;;
-        tests) stages+=(build doctests timing jvm ordinary) ;;
-        tools | manifests | release | build | doctests | timing | jvm | ordinary | servers | databases | features) stages+=("$word") ;;
+        full) stages+=(tools manifests release build default timing jvm ordinary) ;;
+        tests) stages+=(build default timing jvm ordinary) ;;
+        tools | manifests | release | build | default | timing | jvm | ordinary | servers | databases | features) stages+=("$word") ;;
         nightly) stages+=(nightly servers databases features) ;;
         *)
             choose_sink "$word" || { printf 'no such stage or sink: %s\n' "$word" >&2; exit 2; }
@@ -246,7 +259,7 @@ for name in "${stages[@]}"; do
         manifests) stage manifests tests/manifests.sh ;;
         release) stage release python3 tests/release/version.py ;;
         build) ensure_built ;;
-        doctests) stage doctests cargo_test --doc ;;
+        default) ensure_built && stage default test_default ;;
         timing) ensure_built && stage timing test_timing ;;
         jvm) ensure_built && stage jvm test_jvm ;;
         ordinary) ensure_built && stage ordinary test_ordinary ;;

@@ -25,7 +25,7 @@ from pathlib import Path
 from typing import Any
 
 TOP = Path(__file__).resolve().parent.parent
-CHROMIUM_FLAGS = TOP / "tests/support/chromium.flags"
+CHROMIUM_FLAGS = TOP / "tests/harness/chromium.flags"
 # Chromium reads commands from descriptor 3, and writes to descriptor 4.
 CHROMIUM = 'exec chromium "$@" 3<&0 4>&1 </dev/null >&2'
 TIMEOUT_SECONDS = 120

@@ -2,16 +2,18 @@
 # The test command. Exit 0 only if every test passed.
 #
 #   tests/run.sh                     `cargo test`; needs Rust, a C compiler and python3, and fetches a nats-server
-#   tests/run.sh unit [FILTER]       the unit tests whose names contain FILTER, with one compilation
 #   tests/run.sh quick               only the tests that need no server
 #   tests/run.sh full [--install]    the full suite; with --install, it installs missing system packages
 #   tests/run.sh SINK [--install]    the tests of one sink, apart from those of timing, with only its servers
-#   tests/run.sh STAGE… [--built]    stages of the full suite: tools manifests release build doctests timing jvm ordinary;
+#   tests/run.sh STAGE… [--built]    stages of the full suite: tools manifests release build default timing jvm ordinary;
 #                                    with --built, they run the programs of the last build
-#   tests/run.sh nightly             the tests in tests/slow.txt, scenarios with more seeds, and then the next three stages
+#   tests/run.sh nightly             scenarios with more seeds, and then the next three stages
 #   tests/run.sh servers             the tests at Debezium, MySQL, Elasticsearch, SeaweedFS and Prometheus
 #   tests/run.sh databases           the tests of two sinks, with PostgreSQL 18 and with MySQL
-#   tests/run.sh features            lints the smallest build and the documentation, and checks that each feature compiles alone
+#   tests/run.sh features            lints the benchmarks, the smallest build and the documentation, and checks that each feature
+#                                    compiles alone
+#
+# With JETSINK_FULL_BUILD=1, the first form runs the same suites from the last build of the full suite, and compiles nothing.
 set -euo pipefail
 
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
@@ -21,8 +23,7 @@ exec </dev/null
 export RUST_TEST_THREADS=${RUST_TEST_THREADS:-$((5 * $(getconf _NPROCESSORS_ONLN)))}
 
 case ${1:-} in
-    "") ;;
-    unit) shift && exec tests/unit.sh "$@" ;;
+    "") [ -z "${JETSINK_FULL_BUILD:-}" ] || exec tests/full.sh --built default ;;
     quick) exec cargo test --locked --no-fail-fast --lib --test tidy --test compile_fail --test fuzz ;;
     *) exec tests/full.sh "$@" ;;
 esac

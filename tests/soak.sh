@@ -22,7 +22,7 @@ export JETSINK_TEST_DEADLINE=1800 PROPTEST_RNG_SEED=${2:-$RANDOM}
 echo "PROPTEST_RNG_SEED=$PROPTEST_RNG_SEED"
 export CARGO_PROFILE_DEV_DEBUG_ASSERTIONS=true
 
-long() { printf '\n=== %s ===\n' "$*"; cargo test --features _full-tests "$@" -- --nocapture; }
+long() { printf '\n=== %s ===\n' "$*"; cargo test --workspace --features _full-tests "$@" -- --nocapture; }
 
 JETSINK_SOAK_SECONDS=${1:-1800} JETSINK_SOAK_SEED=${2:-1} long --test stress soak
 JETSINK_OUTAGE_SECONDS=600 long --test stress outage
@@ -50,7 +50,7 @@ JETSINK_KILLS=100 JETSINK_DESTINATION_KILLS=10 long --test integration once_in_m
 tests/tools.sh mysqld
 JETSINK_MYSQL=mysql long --test integration mysql
 JETSINK_AUDIT_MESSAGES=100000 JETSINK_KILLS=20 long --test integration audit::damage
-JETSINK_ICEBERG_COMMITS=2000 long --lib sinks::iceberg::tests::upkeep::the_metadata
+JETSINK_ICEBERG_COMMITS=2000 long --lib tests::upkeep::the_metadata
 JETSINK_SIM_SEEDS=20000 long --test simulation seeds
 tests/packages.sh
 tests/container.sh

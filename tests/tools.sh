@@ -323,7 +323,7 @@ RUN
     say "clickhouse: $("$tools/clickhouse" -c 'import chdb; print(chdb.engine_version)')"
 }
 
-# The jars have no program that starts a node, so tests/support/servers/OpenSearchNode.java is that.
+# The jars have no program that starts a node, so tests/harness/servers/OpenSearchNode.java is that.
 bring_opensearch() {
     local files=$work/opensearch-files version=2.19.6
     mkdir "$files"
@@ -340,7 +340,7 @@ bring_opensearch() {
 POM
     {
         mvn --quiet --batch-mode --file "$files/pom.xml" dependency:copy-dependencies -DoutputDirectory=lib &&
-            javac -proc:none -cp "$files/lib/*" -d "$files" "$top/tests/support/servers/OpenSearchNode.java"
+            javac -proc:none -cp "$files/lib/*" -d "$files" "$top/tests/harness/servers/OpenSearchNode.java"
     } >"$work/opensearch.log" 2>&1 || { cat "$work/opensearch.log" >&2; fail "opensearch could not be fetched"; }
     rm -rf "$tools/opensearch-files"
     mv "$files" "$tools/"
@@ -384,7 +384,7 @@ build_java() {
     {
         mvn --quiet --batch-mode --strict-checksums --file "$files/pom.xml" \
             org.apache.maven.plugins:maven-dependency-plugin:2.8:copy-dependencies -DoutputDirectory="$files/lib" &&
-            javac -proc:none -cp "$files/lib/*" -d "$files" "$top/tests/support/servers/$2.java"
+            javac -proc:none -cp "$files/lib/*" -d "$files" "$top/tests/harness/servers/$2.java"
     } >"$work/$1.log" 2>&1 || { cat "$work/$1.log" >&2; fail "$1 could not be fetched"; }
     rm -rf "$tools/$1-files"
     mv "$files" "$tools/"

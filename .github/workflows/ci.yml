@@ -58,7 +58,7 @@ jobs:
         if: github.ref_type != 'tag' && github.event_name != 'schedule'
         with:
           path: ~/.cache/jetsink-ci
-          key: ci-${{ hashFiles('Cargo.*', '.github/workflows/ci.yml', 'tests/tools.sh', 'tests/nats_server.py', 'tests/support/servers/*.java') }}
+          key: ci-${{ hashFiles('Cargo.*', '.github/workflows/ci.yml', 'tests/tools.sh', 'tests/nats_server.py', 'tests/harness/servers/*.java') }}
           restore-keys: ci-
       - run: .ci/run
       # SeaweedFS and Java 21 come from conda-forge.

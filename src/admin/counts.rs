@@ -1,44 +1,44 @@
 //! The counts and rates at each stage of a pipeline, as `/status` shows them.
 
+use jetsink_base::reason::Stage;
+use jetsink_telemetry::Metrics;
 use serde::{Deserialize, Serialize};
 
 use super::history::Sample;
 use super::status::non_negative;
-use crate::base::reason::Stage;
-use crate::telemetry::Metrics;
 
 /// What has passed each stage since the start, and what is there now.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Totals {
+pub struct Totals {
     /// Deliveries received, redeliveries included.
-    pub received: u64,
+    pub(crate) received: u64,
     /// Redeliveries received.
-    pub redelivered: u64,
+    pub(crate) redelivered: u64,
     /// Deliveries that are in memory and not settled now.
     pub in_flight: u64,
     /// Messages that a transform has skipped.
     pub skipped: u64,
     /// Messages rejected before they reached the sink.
-    pub rejected: u64,
+    pub(crate) rejected: u64,
     /// Messages that the sink has refused, or whose attempts were used up.
-    pub refused: u64,
+    pub(crate) refused: u64,
     /// Messages that the sink has failed to store, and that wait for a retry now.
-    pub retrying: u64,
+    pub(crate) retrying: u64,
     /// Messages that the sink has stored.
     pub stored: u64,
     /// Bytes of body, headers and subject of these messages.
-    pub stored_bytes: u64,
+    pub(crate) stored_bytes: u64,
 }
 
 /// Messages per second, over the last five seconds.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Rates {
+pub struct Rates {
     /// Deliveries received.
-    pub received: f64,
+    pub(crate) received: f64,
     /// Messages that the sink has stored.
-    pub stored: f64,
+    pub(crate) stored: f64,
     /// Messages that a check has rejected or the sink has refused.
     pub rejected: f64,
 }

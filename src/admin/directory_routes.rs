@@ -9,6 +9,8 @@ use axum::extract::{Path, RawQuery, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use axum::routing::get;
+use jetsink_diagnostics::NotReady;
+use jetsink_telemetry::{Health, Metrics, Role};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -21,16 +23,14 @@ use super::listener::{
 };
 use super::page;
 use super::status::Status;
-use crate::diagnostics::NotReady;
-use crate::telemetry::{Health, Metrics, Role};
 
 /// The pipelines that the listener shows, by name. Clones share the list.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Pipelines(Arc<Mutex<BTreeMap<String, PipelineView>>>);
+pub struct Pipelines(Arc<Mutex<BTreeMap<String, PipelineView>>>);
 
 impl Pipelines {
     /// Shows a pipeline, in place of an earlier one of this name.
-    pub(crate) fn insert(
+    pub fn insert(
         &self,
         name: &str,
         metrics: Arc<Metrics>,
@@ -41,12 +41,12 @@ impl Pipelines {
         self.0.lock().insert(name.to_owned(), view);
     }
 
-    pub(crate) fn remove(&self, name: &str) {
+    pub fn remove(&self, name: &str) {
         self.0.lock().remove(name);
     }
 
     /// The names of those whose loop makes no progress.
-    pub(crate) fn standing_still(&self) -> Vec<String> {
+    pub fn standing_still(&self) -> Vec<String> {
         let pipelines = self.0.lock();
         let still = pipelines.iter();
         let still = still.filter(|(_, view)| !view.health.is_alive());
@@ -54,7 +54,7 @@ impl Pipelines {
     }
 
     /// The name of each pipeline that is not ready, with the reasons on one line.
-    pub(crate) fn not_ready(&self) -> Vec<(String, String)> {
+    pub fn not_ready(&self) -> Vec<(String, String)> {
         let pipelines = self.0.lock();
         let all = pipelines.iter();
         all.filter_map(|(name, view)| Some((name.clone(), view.health.why_not_ready()?)))
@@ -62,7 +62,7 @@ impl Pipelines {
     }
 
     /// Whether the sink of one of the daemon's home partitions is down.
-    pub(crate) fn is_sink_down_at_home(&self) -> bool {
+    pub fn is_sink_down_at_home(&self) -> bool {
         self.0.lock().values().any(|PipelineView { health, .. }| {
             let assignment = health.assignment();
             assignment.is_some_and(|assignment| assignment.role == Role::Home)
@@ -93,7 +93,7 @@ impl Pipelines {
 ///
 /// # Errors
 /// See [`AdminError`].
-pub(crate) async fn serve_directory(
+pub async fn serve_directory(
     listen: SocketAddr,
     allowed_hosts: &[String],
     process: Arc<Metrics>,

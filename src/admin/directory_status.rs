@@ -2,17 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use jetsink_base::text::counted;
 use serde::{Deserialize, Serialize};
 
 use super::status::{Reason, Status};
-use crate::base::text::counted;
 
 /// The verdict names at most this many pipelines.
 const MAX_NAMED: usize = 5;
 
 /// The response of `/status` when the daemon runs a directory.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct FolderStatus {
+pub struct FolderStatus {
     /// Whether all pipelines are ready.
     pub ready: bool,
     /// The state in a sentence.

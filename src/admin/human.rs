@@ -3,16 +3,15 @@
 use std::time::Duration;
 
 use indicatif::HumanCount;
-
-use crate::base::text;
+use jetsink_base::text;
 
 /// `1,234,567`
-pub(crate) fn count(count: u64) -> String {
+pub fn count(count: u64) -> String {
     HumanCount(count).to_string()
 }
 
 /// `1 message`, `1,400 messages`
-pub(crate) fn counted(number: u64, thing: &str) -> String {
+pub fn counted(number: u64, thing: &str) -> String {
     text::counted(count(number), thing)
 }
 
@@ -22,7 +21,7 @@ pub(crate) fn counted(number: u64, thing: &str) -> String {
     clippy::cast_sign_loss,
     reason = "the cast saturates, and the rate is only shown"
 )]
-pub(crate) fn rate(per_second: f64) -> String {
+pub fn rate(per_second: f64) -> String {
     if per_second < 10.0 {
         format!("{}/s", (per_second * 10.0).round() / 10.0)
     } else {
@@ -31,7 +30,7 @@ pub(crate) fn rate(per_second: f64) -> String {
 }
 
 /// `185 B`, `2.5 MiB`, `168 KiB`
-pub(crate) fn bytes(bytes: u64) -> String {
+pub fn bytes(bytes: u64) -> String {
     let (mut size, mut unit) = (bytes as f64, "B");
     for larger in ["KiB", "MiB", "GiB", "TiB", "PiB"] {
         if size >= 1000.0 {
@@ -43,7 +42,7 @@ pub(crate) fn bytes(bytes: u64) -> String {
 }
 
 /// `45 s`, `12 min`, `3 h 5 min`, `2 d 4 h`
-pub(crate) fn duration(duration: Duration) -> String {
+pub fn duration(duration: Duration) -> String {
     let seconds = duration.as_secs();
     match seconds {
         0..60 => format!("{seconds} s"),

@@ -1,6 +1,6 @@
 //! The admin listener: `/metrics`, `/livez`, `/readyz`, `/status` and the status page.
 //!
-//! It presents what [`telemetry`](crate::telemetry) collects. `listener` serves the routes, behind
+//! It presents what [`telemetry`](jetsink_telemetry) collects. `listener` serves the routes, behind
 //! the check of `hosts`, and `status` builds the [`Status`], with `counts`. `history` samples the
 //! metrics, and `trends` derives warnings from the samples. `directory_routes` and
 //! `directory_status` show a directory of pipelines, `partition_routes` and `partition_status` the
@@ -13,7 +13,7 @@ mod directory_routes;
 mod directory_status;
 mod history;
 mod hosts;
-pub(crate) mod human;
+pub mod human;
 mod listener;
 mod page;
 mod partition_routes;
@@ -22,11 +22,14 @@ mod status;
 mod trends;
 mod wording;
 
-pub(crate) use description::PipelineDescription;
-pub(crate) use directory_routes::{Pipelines, serve_directory};
-pub(crate) use directory_status::FolderStatus;
-pub(crate) use listener::{Admin, AdminError, serve_pipeline};
-pub(crate) use partition_routes::serve_partitions;
-pub(crate) use partition_status::{Fleet, PartitionedStatus};
-pub(crate) use status::{Pipeline, Reason, Status};
-pub(crate) use wording::Tone;
+pub use description::PipelineDescription;
+pub use directory_routes::{Pipelines, serve_directory};
+pub use directory_status::FolderStatus;
+pub use listener::{Admin, AdminError, serve_pipeline};
+pub use partition_routes::serve_partitions;
+pub use partition_status::{Fleet, PartitionedStatus};
+pub use status::{Pipeline, Reason, Status};
+pub use wording::Tone;
+
+/// The colours and fonts of the status page, which the console shares.
+pub const THEME: &str = include_str!("theme.css");

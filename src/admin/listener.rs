@@ -17,6 +17,8 @@ use axum::middleware::{from_fn_with_state, map_response};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::serve::Listener;
+use jetsink_diagnostics::Finding;
+use jetsink_telemetry::{Health, Metrics, MetricsError};
 use serde::Serialize;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
@@ -30,8 +32,6 @@ use super::description::PipelineDescription;
 use super::history::History;
 use super::status::Status;
 use super::{hosts, page, trends};
-use crate::diagnostics::Finding;
-use crate::telemetry::{Health, Metrics, MetricsError};
 
 /// How many connections can be open at once. A further connection replaces the oldest.
 const MAX_CONNECTIONS: usize = 32;
@@ -43,7 +43,7 @@ pub(super) const STANDS_STILL: &str = "the main loop has made no progress for 30
 
 /// Why the listener could not start.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum AdminError {
+pub enum AdminError {
     /// The listener cannot use the address.
     #[error(
         "cannot listen on {listen}: {source}; set admin.listen to a free address of this machine"
@@ -58,7 +58,7 @@ pub(crate) enum AdminError {
 
 /// The running listener.
 #[derive(Debug)]
-pub(crate) struct Admin {
+pub struct Admin {
     #[cfg(test)]
     address: SocketAddr,
     task: JoinHandle<io::Result<()>>,
@@ -66,7 +66,7 @@ pub(crate) struct Admin {
 
 impl Admin {
     /// Returns when the listener has ended, at most ten seconds after the request to shut down.
-    pub(crate) async fn closed(self) {
+    pub async fn closed(self) {
         if let Err(error) = self.task.await.map_err(io::Error::from).flatten() {
             tracing::warn!(%error, "the listener for metrics and health failed before this stop; after that nobody could read them");
         }
@@ -94,7 +94,7 @@ pub(super) struct Routes {
 
 /// Starts the listener, which ends when `shutdown` is cancelled. The pages can also be asked for by
 /// the `allowed_hosts`.
-pub(crate) async fn serve_pipeline(
+pub async fn serve_pipeline(
     listen: SocketAddr,
     allowed_hosts: &[String],
     metrics: Arc<Metrics>,
@@ -395,11 +395,11 @@ impl AsyncWrite for Connection {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_diagnostics::{NotReady, Warning};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
-    use crate::admin::Pipeline;
-    use crate::diagnostics::{NotReady, Warning};
+    use crate::Pipeline;
 
     fn description() -> watch::Receiver<PipelineDescription> {
         watch::Sender::new(PipelineDescription::of(Pipeline::default())).subscribe()

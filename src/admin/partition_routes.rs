@@ -8,6 +8,7 @@ use axum::Router;
 use axum::extract::{RawQuery, State};
 use axum::response::Response;
 use axum::routing::get;
+use jetsink_telemetry::Metrics;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -15,7 +16,6 @@ use super::directory_routes::{Pipelines, joint_readiness, no_pipeline, routes_of
 use super::listener::{Admin, AdminError, Routes, html, json, start};
 use super::page;
 use super::partition_status::{Fleet, PartitionedStatus};
-use crate::telemetry::Metrics;
 
 type Shared = (Pipelines, watch::Receiver<Fleet>);
 
@@ -24,7 +24,7 @@ type Shared = (Pipelines, watch::Receiver<Fleet>);
 ///
 /// # Errors
 /// See [`AdminError`].
-pub(crate) async fn serve_partitions(
+pub async fn serve_partitions(
     listen: SocketAddr,
     allowed_hosts: &[String],
     (process, partitions): (Arc<Metrics>, Pipelines),

@@ -5,29 +5,29 @@
 
 use std::collections::BTreeMap;
 
+use jetsink_base::text::counted;
+use jetsink_telemetry::{Holder, Role};
 use serde::{Deserialize, Serialize};
 
 use super::directory_status::listed;
 use super::status::{Pipeline, Reason, Status};
-use crate::base::text::counted;
-use crate::telemetry::{Holder, Role};
 
 /// What a daemon does for one partition.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) struct PartitionRole {
+pub struct PartitionRole {
     /// The role of this daemon.
-    pub role: Role,
+    pub(crate) role: Role,
     /// Whether this daemon has the pin. The server gives it with the first message.
-    pub pinned: bool,
+    pub(crate) pinned: bool,
     /// The number of the partition's home daemon.
-    pub home: u32,
+    pub(crate) home: u32,
     /// Who uses the durable.
-    pub holder: Holder,
+    pub(crate) holder: Holder,
 }
 
 /// One daemon among those that share the partitions.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Fleet {
+pub struct Fleet {
     /// The names as the configuration has them.
     pub pipeline: Pipeline,
     /// The number of this daemon.
@@ -38,7 +38,7 @@ pub(crate) struct Fleet {
 
 /// The response of `/status` when the daemon runs partitions.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct PartitionedStatus {
+pub struct PartitionedStatus {
     /// Whether the daemon's home partitions are ready.
     pub ready: bool,
     /// The state in a sentence.
@@ -47,7 +47,7 @@ pub(crate) struct PartitionedStatus {
     #[serde(flatten)]
     pub fleet: Fleet,
     /// The state of each partition, by its number.
-    pub partitions: BTreeMap<String, Status>,
+    pub(crate) partitions: BTreeMap<String, Status>,
 }
 
 impl Fleet {
@@ -77,7 +77,7 @@ impl PartitionedStatus {
     }
 
     /// The partitions in the order of their numbers.
-    pub(crate) fn in_order(&self) -> Vec<(&str, &Status)> {
+    pub fn in_order(&self) -> Vec<(&str, &Status)> {
         let all = self.partitions.iter();
         let mut all: Vec<_> = all.map(|(name, status)| (name.as_str(), status)).collect();
         // The map is in text order, so a stable sort by length gives numeric order.

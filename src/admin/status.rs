@@ -3,6 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use jetsink_base::clock::{Clock as _, SystemClock, Timestamp};
+use jetsink_diagnostics::{Finding, NotReady};
+use jetsink_telemetry::{Health, Metrics, Role, version};
 use serde::{Deserialize, Serialize};
 
 use super::counts::{Rates, Totals};
@@ -11,13 +14,10 @@ use super::history::{
 };
 use super::human;
 use super::partition_status::PartitionRole;
-use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::diagnostics::{Finding, NotReady};
-use crate::telemetry::{Health, Metrics, Role, VERSION};
 
 /// What never changes while the daemon runs.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Pipeline {
+pub struct Pipeline {
     /// The stream.
     pub stream: String,
     /// The durable.
@@ -31,7 +31,7 @@ pub(crate) struct Pipeline {
 
 /// The response of `/status`. Times have the form of RFC 3339.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Status {
+pub struct Status {
     /// Whether the daemon is ready.
     pub ready: bool,
     /// The state in a sentence.
@@ -39,9 +39,9 @@ pub(crate) struct Status {
     /// Since when the daemon is ready, or not ready.
     pub since: String,
     /// Why it is not ready.
-    pub reasons: Vec<Reason>,
+    pub(crate) reasons: Vec<Reason>,
     /// What an operator should look at, ready or not.
-    pub warnings: Vec<Reason>,
+    pub(crate) warnings: Vec<Reason>,
     /// What the daemon carries, and where.
     pub pipeline: Pipeline,
     /// What moves and what waits.
@@ -70,7 +70,7 @@ pub(crate) struct Status {
     pub missing_columns: Vec<String>,
     /// The same for the fields that are stored only within the whole payload.
     #[serde(default)]
-    pub(crate) fields_in_payload: Vec<String>,
+    pub fields_in_payload: Vec<String>,
     /// The pipeline only watches the durable of an application.
     #[serde(default)]
     pub watches: bool,
@@ -81,7 +81,7 @@ pub(crate) struct Status {
 
 /// Why the daemon is not ready, or a warning.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Reason {
+pub struct Reason {
     /// The code, as in `/readyz`.
     pub reason: String,
     /// Since when.
@@ -94,31 +94,31 @@ pub(crate) struct Reason {
 
 /// What moves and what waits. Rates are about the last half minute.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Flow {
+pub struct Flow {
     /// Messages that the sink stores each second.
-    pub stored_per_second: f64,
+    pub(crate) stored_per_second: f64,
     /// Messages for this durable that are published each second.
     pub published_per_second: f64,
     /// Messages that are not settled, delivered or not.
-    pub waiting: u64,
+    pub(crate) waiting: u64,
     /// The age of the oldest message that waits, in seconds. `None`: nothing waits, or nothing was stored since the start.
-    pub behind_seconds: Option<u64>,
+    pub(crate) behind_seconds: Option<u64>,
     /// When nothing will wait any more, at this rate, in seconds. `None`: nothing waits, or the number does not fall.
-    pub caught_up_in_seconds: Option<u64>,
+    pub(crate) caught_up_in_seconds: Option<u64>,
     /// When the sink last stored a message.
-    pub last_stored: Option<String>,
+    pub(crate) last_stored: Option<String>,
 }
 
 /// Rejected messages.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct DeadLetters {
+pub struct DeadLetters {
     /// Messages rejected in the last hour, by reason.
-    pub last_hour: BTreeMap<String, u64>,
+    pub(crate) last_hour: BTreeMap<String, u64>,
     /// Rejected messages that wait for the dead-letter stream.
     pub waiting: u64,
     /// Messages rejected since the start, by reason.
     #[serde(default)]
-    pub since_start: BTreeMap<String, u64>,
+    pub(crate) since_start: BTreeMap<String, u64>,
     /// Messages in the dead-letter stream, also those of earlier runs and of other pipelines.
     /// `None`: there is no such stream, or the daemon has not been able to read it.
     #[serde(default)]
@@ -136,20 +136,20 @@ pub(crate) struct DeadLetters {
 
 /// The stream, as the daemon last saw it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Stream {
+pub struct Stream {
     /// When the daemon last read these numbers.
     pub read: Option<String>,
     /// Messages that it stores.
-    pub messages: u64,
+    pub(crate) messages: u64,
     /// Bytes that it stores.
-    pub bytes: u64,
+    pub(crate) bytes: u64,
     /// Its consumers.
     pub consumers: u64,
 }
 
 /// A change.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Change {
+pub struct Change {
     /// When.
     pub at: String,
     /// What.
@@ -158,7 +158,7 @@ pub(crate) struct Change {
 
 /// The last hour, the oldest first.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Series {
+pub struct Series {
     /// The time between two values.
     pub every_seconds: u64,
     /// Messages that the sink stored.
@@ -172,7 +172,7 @@ pub(crate) struct Series {
 impl Status {
     /// Whether the daemon knows how many messages wait.
     #[must_use]
-    pub(crate) fn knows_waiting(&self) -> bool {
+    pub fn knows_waiting(&self) -> bool {
         !self.watches
             && self.role() != Some(Role::Standby)
             && !self.reasons.iter().any(Reason::hides_waiting)
@@ -252,7 +252,7 @@ impl Status {
                 })
                 .collect(),
             history: Series::of(&samples),
-            version: VERSION.clone(),
+            version: version().to_owned(),
             now: rfc3339(SystemClock.now()),
             totals: Totals::now(metrics, &now),
             rates: Rates::between(recent.as_ref(), &now),

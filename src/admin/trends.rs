@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::text::counted;
+use jetsink_diagnostics::{EVENT_LIFETIME, Warning};
+use jetsink_telemetry::{Health, Metrics, StreamLimit};
+
 use super::history::{History, SAMPLE_INTERVAL, Sample, sample_aged};
-use crate::base::text::counted;
-use crate::diagnostics::{EVENT_LIFETIME, Warning};
-use crate::telemetry::{Health, Metrics, StreamLimit};
 
 /// Rejections are counted over this time.
 const REJECTION_WINDOW: Duration = Duration::from_secs(600);
@@ -161,8 +162,8 @@ mod tests {
         let samples = [Sample::now(&metrics)];
         let reject = |count: usize| {
             let reason = (
-                crate::base::reason::Stage::Size,
-                crate::base::reason::ReasonCode::PayloadTooLarge,
+                jetsink_base::reason::Stage::Size,
+                jetsink_base::reason::ReasonCode::PayloadTooLarge,
             );
             (0..count).for_each(|_| metrics.messages_rejected.increment(reason));
             many_rejected(&Sample::now(&metrics), &samples)

@@ -3,20 +3,20 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
+use jetsink_base::clock::{Clock as _, SystemClock, Timestamp};
+use jetsink_base::derived_durable;
+use jetsink_diagnostics::{Code, NotReady};
+use jetsink_telemetry::Role;
+
 use super::human;
 use super::status::{Pipeline, Reason, Status, non_negative};
-use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::base::derived_durable;
-use crate::diagnostics::Code;
-use crate::diagnostics::NotReady;
-use crate::telemetry::Role;
 
 /// A pipeline that is fewer seconds behind is up to date.
 const NOTABLE_LAG: u64 = 10;
 
 /// How a state is coloured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Tone {
+pub enum Tone {
     Good,
     Warn,
     Bad,
@@ -24,14 +24,14 @@ pub(crate) enum Tone {
 
 /// The messages that were rejected for one reason.
 #[derive(Debug)]
-pub(crate) struct Rejections<'a> {
-    pub(crate) reason: &'a str,
+pub struct Rejections<'a> {
+    pub reason: &'a str,
     pub(crate) last_hour: u64,
-    pub(crate) since_start: u64,
+    pub since_start: u64,
 }
 
 impl Status {
-    pub(crate) fn tone(&self) -> Tone {
+    pub fn tone(&self) -> Tone {
         match (self.ready, self.warnings.is_empty()) {
             (true, true) => Tone::Good,
             (true, false) => Tone::Warn,
@@ -40,7 +40,7 @@ impl Status {
     }
 
     /// The state in a word or two.
-    pub(crate) fn state(&self) -> &'static str {
+    pub fn state(&self) -> &'static str {
         match self.tone() {
             Tone::Good => "Ready",
             Tone::Warn => "Warning",
@@ -49,13 +49,13 @@ impl Status {
     }
 
     /// What a list shows beside the name: the role for a partition, else the route.
-    pub(crate) fn summary(&self) -> String {
+    pub fn summary(&self) -> String {
         self.partition
             .map_or_else(|| self.pipeline.route(), |partition| partition.in_words())
     }
 
     /// The verdict in a few words.
-    pub(crate) fn headline(&self) -> &str {
+    pub fn headline(&self) -> &str {
         if let Some((_, problem)) = self.problems().first() {
             return problem.title();
         }
@@ -77,7 +77,7 @@ impl Status {
     }
 
     /// The reasons and then the warnings, without those that only follow from another reason.
-    pub(crate) fn problems(&self) -> Vec<(Tone, &Reason)> {
+    pub fn problems(&self) -> Vec<(Tone, &Reason)> {
         let is = |reason: &Reason, code: NotReady| reason.reason == code.as_str();
         let cannot_ask = self
             .reasons
@@ -95,7 +95,7 @@ impl Status {
     }
 
     /// `76/s`
-    pub(crate) fn stored_rate(&self) -> String {
+    pub fn stored_rate(&self) -> String {
         if self.watches {
             return or_dash(None);
         }
@@ -103,12 +103,12 @@ impl Status {
     }
 
     /// How many messages wait, or for a watcher how many failures. A dash if the daemon cannot know.
-    pub(crate) fn waiting(&self) -> String {
+    pub fn waiting(&self) -> String {
         or_dash((self.knows_waiting() || self.watches).then_some(self.flow.waiting))
     }
 
     /// How many messages this pipeline has rejected since the start.
-    pub(crate) fn rejected_count(&self) -> String {
+    pub fn rejected_count(&self) -> String {
         human::count(self.rejections().iter().map(|one| one.since_start).sum())
     }
 
@@ -123,12 +123,12 @@ impl Status {
     }
 
     /// How many stored dead letters this durable has, or a dash if the daemon does not know.
-    pub(crate) fn depth(&self) -> String {
+    pub fn depth(&self) -> String {
         or_dash(self.dead_letters.depth)
     }
 
     /// `3,204 messages, 168 KiB`
-    pub(crate) fn stream_size(&self) -> String {
+    pub fn stream_size(&self) -> String {
         if self.stream.read.is_none() {
             return "size unknown".to_owned();
         }
@@ -137,7 +137,7 @@ impl Status {
     }
 
     /// `last write 2 min ago`
-    pub(crate) fn last_write(&self) -> String {
+    pub fn last_write(&self) -> String {
         self.flow.last_stored.as_ref().map_or_else(
             || "no write since the start".to_owned(),
             |at| format!("last write {}", self.ago(at)),
@@ -145,7 +145,7 @@ impl Status {
     }
 
     /// The reasons for rejections, the most frequent first.
-    pub(crate) fn rejections(&self) -> Vec<Rejections<'_>> {
+    pub fn rejections(&self) -> Vec<Rejections<'_>> {
         let letters = &self.dead_letters;
         let mut rejections: Vec<_> = letters
             .since_start
@@ -161,7 +161,7 @@ impl Status {
     }
 
     /// The time since `at` by the daemon's clock, such as `2 min`.
-    pub(crate) fn age(&self, at: &str) -> String {
+    pub fn age(&self, at: &str) -> String {
         let now = Timestamp::from_rfc3339(&self.now).unwrap_or_else(|| SystemClock.now());
         let at = Timestamp::from_rfc3339(at).unwrap_or(now);
         let nanoseconds = non_negative(now.0.saturating_sub(at.0));
@@ -169,7 +169,7 @@ impl Status {
     }
 
     /// `2 min ago`
-    pub(crate) fn ago(&self, at: &str) -> String {
+    pub fn ago(&self, at: &str) -> String {
         match self.age(at).as_str() {
             "0 s" => "just now".to_owned(),
             age => format!("{age} ago"),
@@ -179,19 +179,19 @@ impl Status {
 
 impl Reason {
     /// What the code means, in a few words.
-    pub(crate) fn title(&self) -> &str {
+    pub fn title(&self) -> &str {
         Code::named(&self.reason).map_or(&self.reason, |code| code.title())
     }
 }
 
 impl Pipeline {
     /// Whether it has names. A pipeline of a directory whose file is not valid has none.
-    pub(crate) fn is_configured(&self) -> bool {
+    pub fn is_configured(&self) -> bool {
         !self.stream.is_empty()
     }
 
     /// `ORDERS → directory archive`
-    pub(crate) fn route(&self) -> String {
+    pub fn route(&self) -> String {
         if self.is_configured() {
             format!("{} → {}", self.stream, self.sink())
         } else {
@@ -200,7 +200,7 @@ impl Pipeline {
     }
 
     /// The name of the durable, or the [route](Self::route) if that name is derived.
-    pub(crate) fn title(&self) -> String {
+    pub fn title(&self) -> String {
         if derived_durable::is_derived(&self.durable) {
             self.route()
         } else {

@@ -11,20 +11,20 @@ use tokio::time::{Instant, sleep_until};
 
 const QUIET_AFTER: Duration = Duration::from_secs(120);
 /// The longest time by which a quiet pipeline postpones a poll.
-pub(crate) const QUIET_POLL_INTERVAL: Duration = Duration::from_secs(60);
+pub const QUIET_POLL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The intervals of a quiet pipeline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct QuietPace {
+pub struct QuietPace {
     /// The time between two polls of the server.
-    pub(crate) poll: Duration,
+    pub poll: Duration,
     /// The time between two probes of the sink.
-    pub(crate) probe: Duration,
+    pub probe: Duration,
 }
 
 /// The length of a timer's [sleep](Activity::sleep) while its pipeline stays quiet.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum QuietSleep {
+pub enum QuietSleep {
     /// The timer slows down to [`QuietPace::poll`].
     PollInterval,
     /// The timer waits longer by this margin, so that the regular poll comes first.
@@ -56,15 +56,15 @@ impl ActivityState {
 
 /// The activity of one pipeline. Clones share their state.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Activity(Arc<watch::Sender<ActivityState>>);
+pub struct Activity(Arc<watch::Sender<ActivityState>>);
 
 impl Activity {
-    pub(crate) fn allow_quiet(&self, pace: QuietPace) {
+    pub fn allow_quiet(&self, pace: QuietPace) {
         self.0.send_modify(|state| state.pace = Some(pace));
     }
 
     /// Notes that the pipeline has nothing to do.
-    pub(crate) fn note_idle(&self, now: Instant) {
+    pub fn note_idle(&self, now: Instant) {
         self.0.send_if_modified(|state| {
             match state.phase {
                 ActivityPhase::Active => state.phase = ActivityPhase::IdleSince(now),
@@ -81,31 +81,31 @@ impl Activity {
     }
 
     /// Notes a message or a failure, and returns all timers to their usual pace.
-    pub(crate) fn wake(&self) {
+    pub fn wake(&self) {
         self.0.send_if_modified(|state| {
             matches!(std::mem::take(&mut state.phase), ActivityPhase::Quiet)
         });
     }
 
-    pub(crate) fn is_quiet(&self) -> bool {
+    pub fn is_quiet(&self) -> bool {
         self.0.borrow().is_quiet()
     }
 
     /// The slower intervals, while the pipeline is quiet.
-    pub(crate) fn quiet_pace(&self) -> Option<QuietPace> {
+    pub fn quiet_pace(&self) -> Option<QuietPace> {
         let state = self.0.borrow();
         if state.is_quiet() { state.pace } else { None }
     }
 
     /// Returns as soon as the pipeline is not quiet.
-    pub(crate) async fn active(&self) {
+    pub async fn active(&self) {
         // `self` has the sender, so the channel cannot close.
         drop(self.0.subscribe().wait_for(|state| !state.is_quiet()).await);
     }
 
     /// Sleeps for at least `usual`. If the pipeline is quiet when the sleep begins, the sleep is
     /// prolonged as `if_quiet` says, but only until the pipeline is woken.
-    pub(crate) async fn sleep(&self, usual: Duration, if_quiet: QuietSleep) {
+    pub async fn sleep(&self, usual: Duration, if_quiet: QuietSleep) {
         let began = Instant::now();
         if let Some(pace) = self.quiet_pace() {
             let limit = async {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::base::value::ConfigDuration;
+use crate::value::ConfigDuration;
 
 /// Delays between tries (`[delivery.retry]`).
 #[derive(Clone, Copy, Debug, PartialEq, Deserialize, JsonSchema)]
@@ -40,7 +40,7 @@ impl Default for Backoff {
 
 impl Backoff {
     /// Delays that double from `initial` up to `max`.
-    pub(crate) const fn between(initial: Duration, max: Duration) -> Self {
+    pub const fn between(initial: Duration, max: Duration) -> Self {
         Self {
             initial,
             max,
@@ -57,7 +57,7 @@ impl Backoff {
         Duration::from_secs_f64(self.nominal_seconds(failures) * (1.0 - jitter * rng.fraction()))
     }
 
-    pub(crate) fn delay_without_jitter(&self, failures: u32) -> Duration {
+    pub fn delay_without_jitter(&self, failures: u32) -> Duration {
         Duration::from_secs_f64(self.nominal_seconds(failures))
     }
 

@@ -1,6 +1,7 @@
 //! One way to declare a closed set of names.
 
 /// Declares an enum whose members each have a stable text, with the list of all of them.
+#[macro_export]
 macro_rules! closed_set {
     (
         $(#[$about:meta])*
@@ -35,5 +36,3 @@ macro_rules! closed_set {
         }
     };
 }
-
-pub(crate) use closed_set;

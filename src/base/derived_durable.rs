@@ -5,7 +5,7 @@
 const DIGEST_BYTES: usize = 6;
 
 /// Returns the name for a sink and the digest of a pipeline's flags.
-pub(crate) fn name(sink: &str, digest: &[u8]) -> String {
+pub fn name(sink: &str, digest: &[u8]) -> String {
     let digest = digest.iter().take(DIGEST_BYTES);
     let digest: String = digest.map(|byte| format!("{byte:02x}")).collect();
     format!("{sink}-{digest}")
@@ -13,7 +13,7 @@ pub(crate) fn name(sink: &str, digest: &[u8]) -> String {
 
 /// Whether a durable has such a name, alone or with the number of a partition. A dead letter has
 /// only the name, so the form must decide.
-pub(crate) fn is_derived(durable: &str) -> bool {
+pub fn is_derived(durable: &str) -> bool {
     let is_digest = |part: &str| {
         part.len() == 2 * DIGEST_BYTES && part.bytes().all(|digit| digit.is_ascii_hexdigit())
     };
@@ -26,7 +26,7 @@ pub(crate) fn is_derived(durable: &str) -> bool {
 
 /// The sentence that follows the remedy for a refused line. It is a condition, because that name
 /// would let a line that has never run deliver the whole stream without a check.
-pub(crate) fn position_advice(durable: &str) -> String {
+pub fn position_advice(durable: &str) -> String {
     format!(". If this very line has run before, --durable {durable} keeps its position")
 }
 

@@ -2,7 +2,7 @@
 
 /// The text of an error with its causes, in one line.
 #[must_use]
-pub(crate) fn chain(error: &dyn std::error::Error) -> String {
+pub fn chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(inner) = cause {

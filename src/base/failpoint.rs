@@ -1,4 +1,4 @@
-//! Named crash points, for the crash tests only: no release build has the feature.
+//! Named crash points, for the crash tests. Without the feature `testing`, they do nothing.
 //!
 //! `JETSINK_FAILPOINT=name` ends the process at once at the first pass through that point, `name:3` at the third. With
 //! `name:hang` the thread stops there and never continues. With `name:panic` the first
@@ -17,7 +17,14 @@ struct Armed {
 static ARMED: OnceLock<Option<Armed>> = OnceLock::new();
 
 /// Passes the crash point `name`. Ends the process if `JETSINK_FAILPOINT` asks for it at this pass.
+#[inline]
 pub fn hit(name: &str) {
+    if cfg!(feature = "testing") {
+        pass(name);
+    }
+}
+
+fn pass(name: &str) {
     let armed = ARMED.get_or_init(|| parse(&std::env::var("JETSINK_FAILPOINT").ok()?));
     let Some(armed) = armed.as_ref().filter(|armed| armed.name == name) else {
         return;

@@ -1,4 +1,4 @@
-//! Small building blocks. Every module may import them, and they import only each other.
+//! Small building blocks, which every other crate may use.
 //!
 //! | module | what it holds |
 //! |---|---|
@@ -19,37 +19,30 @@
 //! | `closed_set`, `text` | enums with stable names; plurals, UUIDs and similar names |
 //! | `tls` | verifies the certificate of a server |
 //! | `terminal` | colour and wrapped lines |
-//! | `failpoint` | crash points, in test builds only |
+//! | `failpoint` | crash points, which act only in test builds |
 
-pub(crate) mod activity;
-pub(crate) mod backoff;
+// `secret_setting!` names types in strings, where `$crate` does not work.
+extern crate self as jetsink_base;
+
+pub mod activity;
+pub mod backoff;
 pub mod clock;
-pub(crate) mod closed_set;
-pub(crate) mod derived_durable;
-pub(crate) mod error;
-#[cfg(feature = "testing")]
+mod closed_set;
+pub mod derived_durable;
+pub mod error;
 pub mod failpoint;
-pub(crate) mod input;
-#[cfg(feature = "testing")]
+pub mod input;
 pub mod json;
-#[cfg(not(feature = "testing"))]
-pub(crate) mod json;
-pub(crate) mod log_throttle;
-pub(crate) mod mount;
-pub(crate) mod pipeline_name;
-pub(crate) mod position;
+pub mod log_throttle;
+pub mod mount;
+pub mod pipeline_name;
+pub mod position;
 pub mod reason;
-#[cfg(feature = "testing")]
 pub mod secret;
-#[cfg(not(feature = "testing"))]
-pub(crate) mod secret;
-#[cfg(feature = "testing")]
 pub mod subject;
-#[cfg(not(feature = "testing"))]
-pub(crate) mod subject;
-pub(crate) mod terminal;
-pub(crate) mod text;
-pub(crate) mod time;
-pub(crate) mod tls;
-pub(crate) mod value;
-pub(crate) mod variable;
+pub mod terminal;
+pub mod text;
+pub mod time;
+pub mod tls;
+pub mod value;
+pub mod variable;

@@ -7,11 +7,11 @@ use tokio::time::Instant;
 
 /// Allows one line in each interval of this many seconds.
 #[derive(Debug, Default)]
-pub(crate) struct LogThrottle<const SECONDS: u64>(Mutex<Option<Instant>>);
+pub struct LogThrottle<const SECONDS: u64>(Mutex<Option<Instant>>);
 
 impl<const SECONDS: u64> LogThrottle<SECONDS> {
     /// Whether the caller may log now. If so, the next interval begins.
-    pub(crate) fn is_due(&self) -> bool {
+    pub fn is_due(&self) -> bool {
         let mut last = self.0.lock();
         let is_due = last.is_none_or(|last| last.elapsed() >= Duration::from_secs(SECONDS));
         if is_due {

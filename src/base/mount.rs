@@ -3,14 +3,14 @@
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-pub(crate) fn is_mount_point(directory: &Path) -> bool {
+pub fn is_mount_point(directory: &Path) -> bool {
     let device = |path: &Path| path.metadata().map(|metadata| metadata.dev()).ok();
     let devices = device(directory).zip(directory.parent().and_then(device));
     devices.is_some_and(|(own, of_parent)| own != of_parent)
 }
 
 /// The mount point below which `path` lies or would be created. `None` on the root file system.
-pub(crate) fn mount_point_of(path: &Path) -> Option<PathBuf> {
+pub fn mount_point_of(path: &Path) -> Option<PathBuf> {
     let absolute = std::path::absolute(path).ok()?;
     let existing = absolute
         .ancestors()

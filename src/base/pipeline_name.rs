@@ -13,17 +13,17 @@ thread_local! {
 }
 
 /// The name of this thread's pipeline.
-pub(crate) fn current() -> Option<Arc<str>> {
+pub fn current() -> Option<Arc<str>> {
     NAME.try_with(|name| name.borrow().clone()).ok().flatten()
 }
 
 /// Assigns this thread to a pipeline.
-pub(crate) fn set(name: Option<Arc<str>>) {
+pub fn set(name: Option<Arc<str>>) {
     NAME.set(name);
 }
 
 /// Does some work for one pipeline on a thread that serves all of them.
-pub(crate) fn scope<T>(name: &str, work: impl FnOnce() -> T) -> T {
+pub fn scope<T>(name: &str, work: impl FnOnce() -> T) -> T {
     let before = NAME.replace(Some(name.into()));
     let result = work();
     set(before);
@@ -31,12 +31,12 @@ pub(crate) fn scope<T>(name: &str, work: impl FnOnce() -> T) -> T {
 }
 
 /// As [`scope`], for work that waits in between.
-pub(crate) async fn scoped<F: Future + Unpin>(name: &str, mut work: F) -> F::Output {
+pub async fn scoped<F: Future + Unpin>(name: &str, mut work: F) -> F::Output {
     poll_fn(|context| scope(name, || Pin::new(&mut work).poll(context))).await
 }
 
 /// Wraps the work of a new thread, so that it belongs to the pipeline of the current one.
-pub(crate) fn inherited<T>(work: impl FnOnce() -> T) -> impl FnOnce() -> T {
+pub fn inherited<T>(work: impl FnOnce() -> T) -> impl FnOnce() -> T {
     let name = current();
     move || {
         set(name);

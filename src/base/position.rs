@@ -5,7 +5,7 @@ use std::fmt;
 /// Where in a message the cause of a rejection is. A dead letter has it as text, such as `byte:17`
 /// (docs/reference/formats.md#dead-letters).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Position {
+pub enum Position {
     /// The offset in the body at which parsing stopped.
     Byte(usize),
     /// The offset of the first byte of the body that is beyond a limit.
@@ -20,7 +20,7 @@ pub(crate) enum Position {
 
 impl Position {
     /// Reads the text form. `None` also for a kind that a later version has added.
-    pub(crate) fn parse(text: &str) -> Option<Self> {
+    pub fn parse(text: &str) -> Option<Self> {
         let (kind, value) = text.split_once(':')?;
         Some(match kind {
             "byte" => Self::Byte(value.parse().ok()?),

@@ -3,7 +3,7 @@
 //! A code is a metric label, the `reason` field of a dead letter and a line in the troubleshooting guide. So its text
 //! never changes after a release.
 
-use crate::base::closed_set::closed_set;
+use crate::closed_set;
 
 closed_set! {
     /// The check or step that rejected a message; the `stage` of a dead letter.

@@ -116,7 +116,7 @@ impl SubjectPattern {
     }
 
     /// The patterns of the subjects that match a pattern of each set.
-    pub(crate) fn intersections(ours: &BTreeSet<Self>, theirs: &BTreeSet<Self>) -> BTreeSet<Self> {
+    pub fn intersections(ours: &BTreeSet<Self>, theirs: &BTreeSet<Self>) -> BTreeSet<Self> {
         ours.iter()
             .flat_map(|one| theirs.iter().filter_map(|other| one.intersection(other)))
             .collect()
@@ -197,13 +197,13 @@ fn check_token(token: &str) -> Result<(), SubjectError> {
 }
 
 /// The partition that a stored subject begins with, if its stream has partitions.
-pub(crate) fn partition_of(subject: &str) -> Option<u32> {
+pub fn partition_of(subject: &str) -> Option<u32> {
     subject.split_once('.')?.0.parse().ok()
 }
 
 /// Removes the token that a stream's transform has put before a subject of this partition. Any
 /// other subject stays as it is.
-pub(crate) fn without_partition(mut subject: String, partition: Option<u32>) -> String {
+pub fn without_partition(mut subject: String, partition: Option<u32>) -> String {
     if let Some(partition) = partition
         && let Some((token, _)) = subject.split_once('.')
         && token.parse() == Ok(partition)
@@ -214,7 +214,7 @@ pub(crate) fn without_partition(mut subject: String, partition: Option<u32>) -> 
 }
 
 /// Whether two consumers with these filters can get the same message. No filter means every subject.
-pub(crate) fn filters_overlap(ours: &[String], theirs: &[String]) -> bool {
+pub fn filters_overlap(ours: &[String], theirs: &[String]) -> bool {
     let parse = |filters: &[String]| -> Vec<_> {
         let patterns = filters.iter().map(|filter| SubjectPattern::parse(filter));
         patterns.filter_map(Result::ok).collect()

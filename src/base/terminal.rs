@@ -7,11 +7,11 @@ use std::io::IsTerminal;
 use clap::builder::styling::{AnsiColor, Style};
 
 /// Lines are wrapped to this width if the width of the terminal is unknown.
-pub(crate) const USUAL_COLUMNS: usize = 80;
+pub const USUAL_COLUMNS: usize = 80;
 
 /// What a colour says about a text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Tone {
+pub enum Tone {
     Good,
     Warning,
     Bad,
@@ -19,12 +19,12 @@ pub(crate) enum Tone {
 
 /// Colours text for one output, if that output is a terminal whose user wants colour.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Colours {
-    pub(crate) are_used: bool,
+pub struct Colours {
+    pub are_used: bool,
 }
 
 impl Colours {
-    pub(crate) fn of(output: &impl IsTerminal) -> Self {
+    pub fn of(output: &impl IsTerminal) -> Self {
         let is_declined = env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty())
             || env::var_os("TERM").is_some_and(|name| name == "dumb");
         Self {
@@ -32,7 +32,7 @@ impl Colours {
         }
     }
 
-    pub(crate) fn paint(self, tone: Tone, text: impl Display) -> String {
+    pub fn paint(self, tone: Tone, text: impl Display) -> String {
         if !self.are_used {
             return text.to_string();
         }
@@ -46,7 +46,7 @@ impl Colours {
 }
 
 /// The width of the terminal of standard output. `None` if standard output is no terminal.
-pub(crate) fn columns() -> Option<usize> {
+pub fn columns() -> Option<usize> {
     let size = rustix::termios::tcgetwinsize(std::io::stdout()).ok()?;
     Some(match size.ws_col {
         0 => USUAL_COLUMNS,
@@ -56,7 +56,7 @@ pub(crate) fn columns() -> Option<usize> {
 
 /// Joins words with spaces into lines of at most `width` characters. A longer word gets a line of
 /// its own.
-pub(crate) fn wrap<'a>(words: impl IntoIterator<Item = &'a str>, width: usize) -> Vec<String> {
+pub fn wrap<'a>(words: impl IntoIterator<Item = &'a str>, width: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for word in words {
         match lines.last_mut() {
@@ -71,7 +71,7 @@ pub(crate) fn wrap<'a>(words: impl IntoIterator<Item = &'a str>, width: usize) -
 }
 
 /// Leaves out the middle of a long name, because similar names differ at their ends.
-pub(crate) fn shortened(name: &str, width: usize) -> String {
+pub fn shortened(name: &str, width: usize) -> String {
     let length = name.chars().count();
     if length <= width {
         return name.to_owned();

@@ -7,18 +7,18 @@ use uuid::Uuid;
 use uuid::fmt::Hyphenated;
 
 /// A number of things in words: `1 message`, `2 messages`.
-pub(crate) fn counted(count: impl Display, thing: &str) -> String {
+pub fn counted(count: impl Display, thing: &str) -> String {
     let plural = if count.to_string() == "1" { "" } else { "s" };
     format!("{count} {thing}{plural}")
 }
 
 /// How many typing errors make one name of the other.
-pub(crate) fn typos(one: &str, other: &str) -> usize {
+pub fn typos(one: &str, other: &str) -> usize {
     strsim::damerau_levenshtein(one, other)
 }
 
 /// The candidate that a misspelt name probably means. Of equally near candidates, the first wins.
-pub(crate) fn nearest<T: AsRef<str>>(
+pub fn nearest<T: AsRef<str>>(
     name: &str,
     candidates: impl IntoIterator<Item = T>,
     most_typos: usize,
@@ -31,34 +31,34 @@ pub(crate) fn nearest<T: AsRef<str>>(
 }
 
 /// Whether the text is a UUID in the usual five groups.
-pub(crate) fn is_uuid(text: &str) -> bool {
+pub fn is_uuid(text: &str) -> bool {
     text.len() == Hyphenated::LENGTH && Uuid::try_parse(text).is_ok()
 }
 
 /// The SHA-256 digest in lower-case hex.
-pub(crate) fn sha256_hex(bytes: &[u8]) -> String {
+pub fn sha256_hex(bytes: &[u8]) -> String {
     format!("{:x}", Sha256::digest(bytes))
 }
 
 /// The first bytes of the SHA-256 digest, in lower-case hex.
-pub(crate) fn short_digest(text: &str, bytes: usize) -> String {
+pub fn short_digest(text: &str, bytes: usize) -> String {
     let mut digest = sha256_hex(text.as_bytes());
     digest.truncate(2 * bytes);
     digest
 }
 
 /// Stands for a name where there is no room for it, as in `#1c5f6a`.
-pub(crate) fn digested_name(name: &str) -> String {
+pub fn digested_name(name: &str) -> String {
     format!("#{}", short_digest(name, 3))
 }
 
 /// Whether `recorded` is this name, or its [`digested_name`].
-pub(crate) fn names_match(recorded: &str, name: &str) -> bool {
+pub fn names_match(recorded: &str, name: &str) -> bool {
     recorded == name || (recorded.starts_with('#') && recorded == digested_name(name))
 }
 
 /// Puts a text on one line of a terminal, with escapes for control and invisible characters.
-pub(crate) fn on_one_line(text: &str) -> String {
+pub fn on_one_line(text: &str) -> String {
     let mut line = String::with_capacity(text.len());
     for character in text.chars() {
         if character.is_control() || is_invisible(character) {
@@ -71,7 +71,7 @@ pub(crate) fn on_one_line(text: &str) -> String {
 }
 
 /// As [`on_one_line`], but keeps line feeds and tabs. Bytes that are not UTF-8 are escaped too.
-pub(crate) fn lines_for_terminal(bytes: &[u8]) -> String {
+pub fn lines_for_terminal(bytes: &[u8]) -> String {
     const KEPT: [char; 2] = ['\n', '\t'];
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
@@ -95,7 +95,7 @@ const fn is_invisible(character: char) -> bool {
 }
 
 /// Escapes the characters in JSON that control a terminal. Serializers escape only those below U+0020.
-pub(crate) fn json_for_terminal(text: &str) -> String {
+pub fn json_for_terminal(text: &str) -> String {
     let mut line = String::with_capacity(text.len());
     for character in text.chars() {
         if !character.is_ascii() && (character.is_control() || is_invisible(character))
@@ -112,12 +112,12 @@ pub(crate) fn json_for_terminal(text: &str) -> String {
 }
 
 /// Quotes a text, so that a POSIX shell or xargs takes it as one word.
-pub(crate) fn quoted(text: &str) -> String {
+pub fn quoted(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 /// Quotes a text only if a shell needs it.
-pub(crate) fn shell_word(text: &str) -> String {
+pub fn shell_word(text: &str) -> String {
     let is_plain = |sign: char| sign.is_ascii_alphanumeric() || "-_./:,".contains(sign);
     if !text.is_empty() && text.chars().all(is_plain) {
         text.to_owned()
@@ -127,7 +127,7 @@ pub(crate) fn shell_word(text: &str) -> String {
 }
 
 /// Formats ascending sequences as ranges, such as `5-24, 30`.
-pub(crate) fn sequence_ranges(sequences: &[u64]) -> String {
+pub fn sequence_ranges(sequences: &[u64]) -> String {
     let mut text = String::new();
     for run in sequences.chunk_by(|previous, next| previous + 1 == *next) {
         let (Some(first), Some(last)) = (run.first(), run.last()) else {

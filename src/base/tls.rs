@@ -15,12 +15,12 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 
-pub(crate) const VERSION_1_REMEDY: &str = "The certificate has X.509 version 1, which jetsink cannot \
+pub const VERSION_1_REMEDY: &str = "The certificate has X.509 version 1, which jetsink cannot \
     use. Issue it again with an extension: openssl x509 -req … -extfile <(echo subjectAltName=DNS:NAME).";
 
 /// What the certificate of the server must prove.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum VerifyMode {
+pub enum VerifyMode {
     /// Its host name and its CA.
     Host,
     /// Its CA.
@@ -31,13 +31,13 @@ pub(crate) enum VerifyMode {
 
 /// Trusted certificates, parsed once for all handshakes.
 #[derive(Debug)]
-pub(crate) struct Trusted {
+pub struct Trusted {
     certificates: Vec<CertificateDer<'static>>,
     roots: RootCertStore,
 }
 
 impl Trusted {
-    pub(crate) fn new(certificates: Vec<CertificateDer<'static>>) -> Arc<Self> {
+    pub fn new(certificates: Vec<CertificateDer<'static>>) -> Arc<Self> {
         let mut roots = RootCertStore::empty();
         let (_added, _unreadable) = roots.add_parsable_certificates(certificates.iter().cloned());
         Arc::new(Self {
@@ -48,7 +48,7 @@ impl Trusted {
 }
 
 /// The source of the trusted certificates, which each handshake asks.
-pub(crate) trait TrustStore: Debug + Send + Sync {
+pub trait TrustStore: Debug + Send + Sync {
     fn trusted(&self) -> Result<Arc<Trusted>, Error>;
 }
 
@@ -59,14 +59,14 @@ impl TrustStore for Arc<Trusted> {
 }
 
 #[derive(Debug)]
-pub(crate) struct Verifier {
+pub struct Verifier {
     mode: VerifyMode,
     trusted: Box<dyn TrustStore>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl Verifier {
-    pub(crate) fn new(mode: VerifyMode, trusted: impl TrustStore + 'static) -> Self {
+    pub fn new(mode: VerifyMode, trusted: impl TrustStore + 'static) -> Self {
         Self {
             mode,
             trusted: Box::new(trusted),
@@ -137,7 +137,7 @@ fn has_cause(error: &Error, name: &str) -> bool {
 
 /// Why a client certificate cannot be used, as the end of a sentence about its file. `None` if the
 /// error is about the key.
-pub(crate) fn client_certificate_fault(error: &Error) -> Option<String> {
+pub fn client_certificate_fault(error: &Error) -> Option<String> {
     if has_cause(error, "UnsupportedCertVersion") {
         return Some(format!(
             "is refused. {}",

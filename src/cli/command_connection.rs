@@ -6,14 +6,14 @@ use std::io;
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use jetsink_config::Settings;
+use jetsink_daemon::{Preparation, worker_runtime};
+use jetsink_nats::{ApiError, Connection, NatsError};
 use tokio::runtime::Runtime;
 
 use super::{
     CLOSE_TIMEOUT, SHUTDOWN_TIMEOUT, cannot_start, command_runtime, connect, open, unavailable,
 };
-use crate::config::Settings;
-use crate::daemon::{Preparation, worker_runtime};
-use crate::nats::{ApiError, Connection, NatsError};
 
 /// Connects at the first step, with the settings of that step. All steps must be for one server.
 pub(super) struct CommandConnection {

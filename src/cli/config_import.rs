@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-
-use super::{Done, EXIT_CONFIG, EXIT_DATA, directory, fail, output, report};
-use crate::base::input::{Input, SMALL_FILE};
-use crate::config::ConfigError;
-use crate::operations::config_import::{
+use jetsink_base::input::{Input, SMALL_FILE};
+use jetsink_config::ConfigError;
+use jetsink_operations::config_import::{
     DirectoryImportError, FILE_NAME, ImportedDirectory, NatsSinksConfig, TranslatedFile,
 };
+
+use super::{Done, EXIT_CONFIG, EXIT_DATA, directory, fail, output, report};
 
 /// What to do with the configuration of another program.
 #[derive(Debug, Subcommand)]

@@ -3,19 +3,17 @@
 use std::path::PathBuf;
 
 use clap::Args;
-
-use super::{heading, output};
-use crate::base::secret::SecretSource;
-use crate::base::value::Url;
-use crate::base::variable;
-use crate::config::{self, ConfigError, Environment};
-use crate::nats::{
-    ConnectionSettings, JetStreamApi, NatsError, SignIn, TlsSettings, apply_context, apply_urls,
-    selected_context,
-};
-use crate::operations::setup::flags::{
+use jetsink_base::secret::SecretSource;
+use jetsink_base::value::Url;
+use jetsink_base::variable;
+use jetsink_config::{self as config, ConfigError, Environment};
+use jetsink_jetstream::connection::{ConnectionSettings, JetStreamApi, SignIn, TlsSettings};
+use jetsink_nats::{NatsError, apply_context, apply_urls, selected_context};
+use jetsink_operations::setup::flags::{
     Choice, PASSWORD_VARIABLE, TOKEN_VARIABLE, variables_name_server,
 };
+
+use super::{heading, output};
 
 #[derive(Clone, Debug, Default, PartialEq, Args)]
 pub(super) struct ConnectionFlags {
@@ -73,35 +71,6 @@ pub(super) enum ConnectionFlagsError {
     Variables(#[from] ConfigError),
     #[error(transparent)]
     Nats(#[from] NatsError),
-}
-
-impl Choice {
-    /// The `JETSINK_NATS__…` variables that apply to this server. Warns of the others.
-    fn variables(&self) -> Environment {
-        let gets_credentials = variables_name_server() || matches!(self, Self::Urls("NATS_URL", _));
-        let is_other_server = self.differs_from_variables();
-        let mut ignored = Vec::new();
-        let mut environment = Environment::of_process();
-        environment.retain_keys(|key| {
-            let Some(name) = key.strip_prefix("nats.") else {
-                return false;
-            };
-            let applies = !is_other_server && (gets_credentials || !is_credential(name));
-            if !applies {
-                ignored.push(config::variable_of(key));
-            }
-            applies
-        });
-        if let Self::Urls(origin, _) | Self::Context(origin, _) = self
-            && !ignored.is_empty()
-        {
-            output::to_stderr(&format!(
-                "warning: {origin} chooses the server, so jetsink ignores {}\n",
-                ignored.join(", ")
-            ));
-        }
-        environment
-    }
 }
 
 impl ConnectionFlags {
@@ -189,7 +158,7 @@ impl ConnectionFlags {
         let choice = self
             .servers()
             .unwrap_or_else(|| Choice::urls("the default", ""));
-        let mut settings = config::connection(&choice.variables())?;
+        let mut settings = config::connection(&variables_for(&choice))?;
         settings.name = name.into();
         match (choice, settings.context.clone()) {
             (Choice::Context(_, name), _) | (Choice::Variables, Some(name)) => {
@@ -247,4 +216,31 @@ fn is_credential(key: &str) -> bool {
         .iter()
         .any(|ending| key.ends_with(ending));
     key == "user" || (is_secret && key != "tls.ca_file")
+}
+
+/// The `JETSINK_NATS__…` variables that apply to this server. Warns of the others.
+fn variables_for(choice: &Choice) -> Environment {
+    let gets_credentials = variables_name_server() || matches!(choice, Choice::Urls("NATS_URL", _));
+    let is_other_server = choice.differs_from_variables();
+    let mut ignored = Vec::new();
+    let mut environment = Environment::of_process();
+    environment.retain_keys(|key| {
+        let Some(name) = key.strip_prefix("nats.") else {
+            return false;
+        };
+        let applies = !is_other_server && (gets_credentials || !is_credential(name));
+        if !applies {
+            ignored.push(config::variable_of(key));
+        }
+        applies
+    });
+    if let Choice::Urls(origin, _) | Choice::Context(origin, _) = choice
+        && !ignored.is_empty()
+    {
+        output::to_stderr(&format!(
+            "warning: {origin} chooses the server, so jetsink ignores {}\n",
+            ignored.join(", ")
+        ));
+    }
+    environment
 }

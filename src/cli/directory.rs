@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::ExitCode;
 
+use jetsink_base::text::counted;
+use jetsink_config::directory::ConfigDirectory;
+use jetsink_config::{ConfigError, Environment};
+
 use super::flags::EXIT_USAGE;
 use super::{EXIT_CONFIG, fail, report};
-use crate::base::text::counted;
-use crate::config::directory::ConfigDirectory;
-use crate::config::{ConfigError, Environment};
 
 /// A refusal names at most this many pipelines.
 const MAX_NAMED: usize = 10;

@@ -1,6 +1,6 @@
 //! The examples at the end of `--help`.
 
-use crate::sinks::setting_flags::{DAILY_FILES_EXAMPLE, JSON_ARRAYS_EXAMPLE};
+use jetsink_sinks::setting_flags::{DAILY_FILES_EXAMPLE, JSON_ARRAYS_EXAMPLE};
 
 /// What an example does, and its command line.
 pub(super) type Example = (&'static str, &'static str);
@@ -217,7 +217,7 @@ pub(super) fn of(path: &str) -> &'static [Example] {
 mod tests {
 
     use super::*;
-    use crate::cli::command;
+    use crate::command;
 
     #[test]
     fn every_example_is_a_valid_call_of_its_command() {

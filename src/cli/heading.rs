@@ -26,11 +26,11 @@ pub(crate) fn rename(old: &'static str, new: &'static str) -> impl Fn(Arg) -> Ar
 mod tests {
     use clap::{Args as _, Command};
 
-    use crate::cli::connection::ConnectionFlags;
+    use crate::connection::ConnectionFlags;
 
     fn all_commands() -> Vec<Command> {
         let mut commands = Vec::new();
-        let mut unvisited = vec![crate::cli::command()];
+        let mut unvisited = vec![crate::command()];
         while let Some(command) = unvisited.pop() {
             unvisited.extend(command.get_subcommands().cloned());
             commands.push(command);

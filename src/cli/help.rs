@@ -1,10 +1,10 @@
 //! The layout of the help. `-h` has the common flags; `--help` has all flags and examples.
 
 use clap::{Arg, Command};
+use jetsink_base::terminal::{USUAL_COLUMNS, wrap};
 
 use super::connection::ConnectionFlags;
 use super::examples::{self, Example};
-use crate::base::terminal::{USUAL_COLUMNS, wrap};
 
 /// The commands by task, everyday ones first.
 #[rustfmt::skip]
@@ -160,14 +160,14 @@ mod tests {
     use super::*;
 
     fn at_80_columns() -> Command {
-        let mut top = crate::cli::command().term_width(USUAL_COLUMNS);
+        let mut top = crate::command().term_width(USUAL_COLUMNS);
         top.build();
         top
     }
 
     #[test]
     fn every_command_is_in_one_group() {
-        let top = crate::cli::command();
+        let top = crate::command();
         let shown = top.get_subcommands().filter(|below| !below.is_hide_set());
         let mut names: Vec<_> = shown.map(Command::get_name).collect();
         let mut grouped: Vec<_> = GROUPS
@@ -181,7 +181,7 @@ mod tests {
 
     #[test]
     fn each_common_flag_exists() {
-        let top = crate::cli::command();
+        let top = crate::command();
         for (path, flags) in COMMON_FLAGS {
             let mut command = &top;
             for name in path.split(' ').skip(1) {

@@ -6,10 +6,10 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use jetsink_stages::authenticity::{Algorithm, KeyError, SigningKey};
+use jetsink_stages::encryption::{EncryptionKeyError, NewKey};
 
 use super::{Done, one_of, output, refuse_input};
-use crate::stages::authenticity::{Algorithm, KeyError, SigningKey};
-use crate::stages::encryption::{EncryptionKeyError, NewKey};
 
 /// What a key is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,4 +1,8 @@
-//! The command line.
+//! The command line. Start at [`main`].
+//!
+//! Each subcommand has a module of its name, with its flags and its output. Its work is in
+//! `jetsink-operations`, and that of `run` in `jetsink-daemon`. `flags` turns the flags that describe
+//! a pipeline into a configuration, and `connection` chooses the server.
 //!
 //! Exit codes: 0 = fine; 1 = the response is no (a message is not valid, a case failed); 2 = wrong usage, or `check --connect` has
 //! warnings, or `consumer plan` has changes; 65 = an input cannot be read (`EX_DATAERR`); 69 = the server does not respond, or
@@ -32,7 +36,7 @@ mod output;
 mod partition;
 mod permissions;
 mod plugin;
-pub(crate) mod progress;
+mod progress;
 mod restore;
 mod run;
 mod settings;
@@ -54,18 +58,18 @@ use std::time::Duration;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::error::ErrorKind;
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use jetsink_base::error::chain;
+use jetsink_base::secret::Secret;
+use jetsink_base::text::counted;
+use jetsink_config::{self as config, Assignment, ConfigError, Environment, Loaded, Settings};
+use jetsink_daemon::survive_file_size_limit;
+use jetsink_nats::{Connection, NatsError, Observer, apply_context};
+use jetsink_operations::setup::flags::Secrets;
+use jetsink_telemetry::version;
 use tokio::runtime::{Builder, Runtime};
 
 use self::command_connection::CommandConnection;
 use self::flags::variables_alone;
-use crate::base::error::chain;
-use crate::base::secret::Secret;
-use crate::base::text::counted;
-use crate::config::{self, Assignment, ConfigError, Environment, Loaded, Settings};
-use crate::daemon::survive_file_size_limit;
-use crate::nats::{Connection, NatsError, Observer, apply_context};
-use crate::operations::setup::flags::Secrets;
-use crate::telemetry::VERSION;
 
 /// `EX_CONFIG` of sysexits.
 pub(crate) const EXIT_CONFIG: u8 = 78;
@@ -83,7 +87,7 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Moves messages from NATS JetStream into durable places without losing one
 #[derive(Debug, Parser)]
-#[command(name = "jetsink", version = VERSION.as_str(), propagate_version = true)]
+#[command(name = "jetsink", version = version(), propagate_version = true)]
 pub(crate) struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -190,7 +194,6 @@ pub fn main() -> ExitCode {
 }
 
 /// The definition of the command line.
-#[cfg(feature = "testing")]
 #[must_use]
 pub fn definition() -> clap::Command {
     <Cli as clap::CommandFactory>::command()

@@ -4,12 +4,12 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_nats::{Connection, likely_streams};
 use tokio::time::timeout;
 
 use super::connection::ConnectionFlags;
 use super::flags::EXIT_USAGE;
 use super::{block_on, fail};
-use crate::nats::{Connection, likely_streams};
 
 /// The list of streams is only a hint, so it must not delay the error for long.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);

@@ -4,10 +4,10 @@ use std::io::{self, ErrorKind, IsTerminal as _, Write as _};
 use std::process::ExitCode;
 
 use clap::ValueEnum;
+use jetsink_base::terminal::{Colours, Tone};
 use serde::Serialize;
 
-use crate::base::terminal::{Colours, Tone};
-pub(super) use crate::base::text::{json_for_terminal, on_one_line, quoted};
+pub(super) use jetsink_base::text::{json_for_terminal, on_one_line, quoted};
 
 pub(super) const NOTHING_DONE: &str = "nothing was done";
 

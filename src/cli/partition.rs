@@ -1,8 +1,7 @@
 //! `--partition`, for the commands that work on one durable or one sink.
 
 use clap::Args;
-
-use crate::config::Settings;
+use jetsink_config::Settings;
 
 /// Chooses one partition of the configuration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Args)]

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use clap::Args;
+use jetsink_base::error::chain;
+use jetsink_config::Settings;
+use jetsink_jetstream::preflight::{For, Plan, block, needed};
+use jetsink_nats::apply_context;
+use jetsink_pipeline::plan;
 
 use super::{ConfigFile, Done, EXIT_CONFIG, directory, fail, one_of, output};
-use crate::base::error::chain;
-use crate::config::Settings;
-use crate::jetstream::preflight::{For, Plan, block, needed};
-use crate::nats::apply_context;
-use crate::pipeline::plan;
 
 #[derive(Debug, Args)]
 #[command(mut_arg("config", super::or_directory))]

@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clap::{Args, Subcommand};
+use jetsink_base::error::chain;
+use jetsink_base::input::Input;
+use jetsink_base::value::duration::parse as parse_duration;
+use jetsink_delivery::Guarantee;
+use jetsink_sinks_exec::tester as plugin_tester;
+use jetsink_sinks_exec::tester::{Expectation, Outcome, Plan, STREAM_PREFIX};
 
 use super::{Done, EXIT_DATA, block_on, fail, output};
-use crate::base::error::chain;
-use crate::base::input::Input;
-use crate::config::parse_duration;
-use crate::delivery::Guarantee;
-use crate::sinks::plugin_tester::{self, Expectation, Outcome, Plan, STREAM_PREFIX};
 
 /// The largest `max_payload` of a NATS server.
 const MAX_BODY_BYTES: u64 = 64 << 20;

@@ -1,10 +1,11 @@
 //! The progress of a long command: its phase, rate and time left, on standard error.
 
 use indicatif::{HumanCount, ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
+use jetsink_base::text::on_one_line;
+use jetsink_operations::progress;
 use parking_lot::Mutex;
 
-use super::output::{on_one_line, to_stderr};
-use crate::operations::progress;
+use super::output::to_stderr;
 
 const WITH_TOTAL: &str = "{prefix} {wide_bar} {human_pos} of {human_len}, {rate}/s, {eta} left";
 const WITHOUT_TOTAL: &str = "{prefix} {human_pos}, {rate}/s";

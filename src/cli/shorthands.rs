@@ -55,7 +55,7 @@ fn with_json_flag(command: Command, position: usize) -> Command {
 mod tests {
     use clap::FromArgMatches as _;
 
-    use crate::cli::{Cli, command};
+    use crate::{Cli, command};
 
     /// The arguments that a command gets. `Debug` hides URLs, but not whether there is one.
     fn parsed(line: &str) -> String {

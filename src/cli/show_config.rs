@@ -2,9 +2,9 @@
 
 use clap::error::ErrorKind;
 use clap::{Args, ValueEnum};
+use jetsink_config as config;
 
 use super::{ConfigFile, Done, output};
-use crate::config;
 
 #[derive(Debug, Args)]
 pub(super) struct Arguments {

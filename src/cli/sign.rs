@@ -1,15 +1,15 @@
 //! `jetsink sign`: prints the headers that sign a message.
 
 use clap::{ArgGroup, Args, ValueEnum};
+use jetsink_base::secret::SecretSource;
+use jetsink_message::envelope::SourceNames;
+use jetsink_operations::signing::{self, SignError, SigningKeySource};
+use jetsink_stages::explain::{Finding, explain};
 use serde_json::{Map, Value};
 
 use super::message::{MessageArguments, WithoutPayload};
 use super::signing::{KeyArguments, RuleArguments};
 use super::{Done, fail, output, refuse_input};
-use crate::base::secret::SecretSource;
-use crate::message::envelope::SourceNames;
-use crate::operations::signing::{self, SignError, SigningKeySource};
-use crate::stages::explain::{Finding, explain};
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("what").required(true).args(["subject", "message"]))]

@@ -4,19 +4,19 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
+use jetsink_base::secret::SecretSource;
+use jetsink_base::subject::SubjectPattern;
+use jetsink_config::Settings;
+use jetsink_operations::signing::SigningKeySource;
+use jetsink_stages::GateSettings;
+use jetsink_stages::authenticity::{
+    Algorithm, Authenticity, AuthenticityHeaders, AuthenticityRule, AuthenticitySettings,
+    KeySettings, SignatureRule, SignedField,
+};
 use serde::{Deserialize, Deserializer};
 
 use super::flags::EXIT_USAGE;
 use super::{ConfigFile, fail, one_of};
-use crate::base::secret::SecretSource;
-use crate::base::subject::SubjectPattern;
-use crate::config::Settings;
-use crate::operations::signing::SigningKeySource;
-use crate::stages::GateSettings;
-use crate::stages::authenticity::{
-    Algorithm, Authenticity, AuthenticityHeaders, AuthenticityRule, AuthenticitySettings,
-    KeySettings, SignatureRule, SignedField,
-};
 
 /// Where the key is read from. It is never on the command line itself.
 #[derive(Clone, Debug, Args)]
@@ -128,7 +128,11 @@ struct RawSignWith {
     key_id: String,
 }
 
-impl<'de> Deserialize<'de> for SigningKeySource {
+/// The key with which a case is signed.
+#[derive(Debug)]
+pub(super) struct SignWith(pub(super) SigningKeySource);
+
+impl<'de> Deserialize<'de> for SignWith {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         use serde::de::Error as _;
         let raw = RawSignWith::deserialize(deserializer)?;
@@ -147,6 +151,6 @@ impl<'de> Deserialize<'de> for SigningKeySource {
         let source = source.ok_or_else(|| {
             D::Error::custom("sign takes one of key_file, key_env, key_credential")
         })?;
-        Ok(Self { source, key_id })
+        Ok(Self(SigningKeySource { source, key_id }))
     }
 }

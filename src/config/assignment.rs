@@ -4,24 +4,24 @@
 use std::net::Ipv6Addr;
 use std::path::Path;
 
+use jetsink_base::secret::Secret;
+use jetsink_base::value::InvalidValue;
 use serde_json::Value;
 
 use super::keys::{Kind, Table};
 use super::problem::Place;
 use super::written::Findings;
 use super::{document, inspect};
-use crate::base::secret::Secret;
-use crate::base::value::InvalidValue;
 
 /// The key under which a list or a table is given to the parsers of documents.
 const ROOT: &str = "value";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Assignment {
-    pub(crate) place: Place,
+pub struct Assignment {
+    pub place: Place,
     /// The key, or an entry of a map: `delivery.batch_size`, `sink.NAME.columns.total`.
-    pub(crate) path: String,
-    pub(crate) text: Secret,
+    pub path: String,
+    pub text: Secret,
 }
 
 /// What a path names.
@@ -42,7 +42,7 @@ pub(super) struct Parsed {
 }
 
 impl Assignment {
-    pub(crate) fn of_flag(flag: &'static str, path: impl Into<String>, text: &str) -> Self {
+    pub fn of_flag(flag: &'static str, path: impl Into<String>, text: &str) -> Self {
         Self {
             place: Place::Flag(flag),
             path: path.into(),
@@ -190,7 +190,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::config::keys;
+    use crate::keys;
 
     fn value(path: &str, text: &str) -> Result<Option<Value>, InvalidValue> {
         let variable = Assignment {

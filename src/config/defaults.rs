@@ -3,16 +3,17 @@
 
 use std::time::Duration;
 
+use jetsink_base::value::{ByteSize, ConfigDuration, Defaulted};
+use jetsink_delivery::{BacklogStrategy, Order};
+use jetsink_nats::{AckPolicy, ConsumerSettings};
+use jetsink_runner::{DeliverySettings, TemporaryFailureAction};
+use jetsink_sinks_contract::DeliveryNeeds;
+use jetsink_stages::SizeLimits;
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::settings::Sections;
 use super::written::Places;
-use crate::base::value::{ByteSize, ConfigDuration, Defaulted};
-use crate::nats::{AckPolicy, ConsumerSettings};
-use crate::runner::{BacklogStrategy, DeliverySettings, Order, TemporaryFailureAction};
-use crate::sinks::DeliveryNeeds;
-use crate::stages::SizeLimits;
 
 /// The ack wait that the server uses if the durable sets none.
 const SERVERS_ACK_WAIT: Duration = Duration::from_secs(30);

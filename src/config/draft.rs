@@ -3,26 +3,26 @@
 
 use std::path::Path;
 
+use jetsink_base::secret::Secret;
 use serde_json::{Value, json};
 
 use super::extends::Layers;
 use super::written::Written;
 use super::{ConfigError, Environment, Loaded, Place, Problem, check, check_except, keys};
-use crate::base::secret::Secret;
 
 /// The keys of a sink that can be wrong only because it has no columns yet.
 const NEED_COLUMNS: [&str; 5] = ["columns", "key", "parent_key", "rows", "sql"];
 
 /// The values of a configuration and of the files that it extends, before variables and flags
 /// override them.
-pub(crate) struct Unchecked<'a> {
+pub struct Unchecked<'a> {
     layers: Layers,
     name: &'a Path,
 }
 
 /// A configuration that is valid, apart from keys that refer to missing columns.
-pub(crate) struct Draft<'a> {
-    pub(crate) loaded: Loaded,
+pub struct Draft<'a> {
+    pub loaded: Loaded,
     text: Secret,
     name: &'a Path,
     environment: &'a Environment,
@@ -30,14 +30,14 @@ pub(crate) struct Draft<'a> {
 
 impl<'a> Unchecked<'a> {
     /// `name` is as in [`parse`](super::parse).
-    pub(crate) fn parse(text: &str, name: &'a Path) -> Self {
+    pub fn parse(text: &str, name: &'a Path) -> Self {
         let layers = Layers::parse(text, name);
         Self { layers, name }
     }
 
     /// The `values` count as those of a file with this `name`. A table is sorted, so `order` lists
     /// the paths whose order matters, such as those of columns.
-    pub(crate) fn of_values(values: &toml::Table, order: &[String], name: &'a Path) -> Self {
+    pub fn of_values(values: &toml::Table, order: &[String], name: &'a Path) -> Self {
         let mut written = Written {
             order: order.iter().cloned().zip(0..).collect(),
             ..Written::default()
@@ -51,7 +51,7 @@ impl<'a> Unchecked<'a> {
         Self { layers, name }
     }
 
-    pub(crate) fn has(&self, path: &str, value: &toml::Value) -> bool {
+    pub fn has(&self, path: &str, value: &toml::Value) -> bool {
         let mut names = path.split('.');
         let tree = &self.layers.written.tree;
         let section = names.next().and_then(|section| tree.get(section));
@@ -59,31 +59,28 @@ impl<'a> Unchecked<'a> {
         found == Some(&json!(value))
     }
 
-    pub(crate) fn remove(&mut self, path: &str) {
+    pub fn remove(&mut self, path: &str) {
         self.layers.written.remove_from_file(path);
     }
 
-    pub(crate) fn set(&mut self, path: String, value: &toml::Value) {
+    pub fn set(&mut self, path: String, value: &toml::Value) {
         let written = &mut self.layers.written;
         written.replace(path, json!(value), without_line(self.name));
     }
 
-    pub(crate) fn check(self, environment: &Environment) -> Result<Loaded, ConfigError> {
+    pub fn check(self, environment: &Environment) -> Result<Loaded, ConfigError> {
         check(self.layers, self.name, environment)
     }
 
     /// As [`check`](Self::check), but keys can refer to missing columns.
-    pub(crate) fn check_without_columns(
-        self,
-        environment: &Environment,
-    ) -> Result<Loaded, ConfigError> {
+    pub fn check_without_columns(self, environment: &Environment) -> Result<Loaded, ConfigError> {
         check_except(self.layers, self.name, environment, needs_columns)
     }
 }
 
 impl<'a> Draft<'a> {
     /// As [`load`](super::load).
-    pub(crate) fn load(path: &'a Path, environment: &'a Environment) -> Result<Self, ConfigError> {
+    pub fn load(path: &'a Path, environment: &'a Environment) -> Result<Self, ConfigError> {
         let (text, name) = super::read_text(path, environment)?;
         Ok(Self {
             loaded: Unchecked::parse(&text, name).check_without_columns(environment)?,
@@ -94,7 +91,7 @@ impl<'a> Draft<'a> {
     }
 
     /// The configuration with this text at its end, if it stays valid and keeps its sink.
-    pub(crate) fn with_appended(&self, more: &str) -> Option<Loaded> {
+    pub fn with_appended(&self, more: &str) -> Option<Loaded> {
         let longer = Unchecked::parse(&format!("{}{more}", self.text.expose()), self.name);
         let longer = longer.check_without_columns(self.environment).ok();
         longer.filter(|longer| longer.settings.sink.name() == self.loaded.settings.sink.name())

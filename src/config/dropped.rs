@@ -8,21 +8,21 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use jetsink_base::subject::SubjectPattern;
+use jetsink_dead_letter::Redaction;
 use serde_json::{Map, Value};
 
 use super::problem::printable;
-use crate::base::subject::SubjectPattern;
-use crate::dead_letter::Redaction;
 
 const HIDING_STEPS: [&str; 3] = ["hash", "mask", "remove"];
 
 /// What a section loses of the section that it replaces.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct DroppedRules {
-    pub(crate) section: &'static str,
+pub struct DroppedRules {
+    pub section: &'static str,
     /// The paths that are no longer hidden, the subjects that are no longer encrypted, or the parts
     /// that dead letters no longer leave out.
-    pub(crate) lost: Vec<String>,
+    pub lost: Vec<String>,
     protection: &'static str,
     base: PathBuf,
 }

@@ -5,6 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
+use jetsink_base::secret::{
+    REDACTED, Secret, SecretSource, kind_of, names_credential, server_url, without_credentials,
+    written_credentials,
+};
+use jetsink_base::value::{Form, Url};
 use serde_json::{Map, Value, json};
 
 use super::Assignment;
@@ -13,15 +18,10 @@ use super::keys::{self, Kind, Table};
 use super::problem::Place;
 use super::settings::Sections;
 use super::written::{Written, insert};
-use crate::base::secret::{
-    REDACTED, Secret, SecretSource, kind_of, names_credential, server_url, without_credentials,
-    written_credentials,
-};
-use crate::base::value::{Form, Url};
 
 /// Every key with its value and origin. In sinks that are not chosen, only the keys that the user has set have a value.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Effective {
+pub struct Effective {
     /// Shared, because a daemon keeps several copies of each pipeline's configuration.
     entries: Arc<[Entry]>,
     /// The whole value of each key of which `entries` hides a part, such as the path of a URL.
@@ -34,7 +34,7 @@ pub(crate) struct Effective {
 
 /// One key.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Entry {
+pub struct Entry {
     /// The path of the key, `delivery.batch_size` for instance.
     pub path: String,
     /// The value of the key; `None` = not set.
@@ -45,7 +45,7 @@ pub(crate) struct Entry {
 
 /// Where a value comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Origin {
+pub enum Origin {
     /// The value is written in the file or in an environment variable.
     Written(Place),
     /// The value is the default.
@@ -169,7 +169,7 @@ impl Effective {
 
     /// Every key, sorted.
     #[must_use]
-    pub(crate) fn entries(&self) -> &[Entry] {
+    pub fn entries(&self) -> &[Entry] {
         &self.entries
     }
 
@@ -200,7 +200,7 @@ impl Effective {
     }
 
     /// As [`changed`](Self::changed), and also the keys that differ only in what is not shown.
-    pub(crate) fn changed_with_secrets(&self, other: &Self) -> Vec<String> {
+    pub fn changed_with_secrets(&self, other: &Self) -> Vec<String> {
         let secrets = self.hidden.iter();
         let secrets = secrets
             .filter(|(key, value)| other.hidden.get(*key).is_some_and(|other| other != *value));
@@ -212,7 +212,7 @@ impl Effective {
     /// As TOML, each value with its origin as a comment. Keys without a value are comments, and so are tables without a
     /// value: an empty `[dead_letter]` is not valid.
     #[must_use]
-    pub(crate) fn to_toml(&self) -> String {
+    pub fn to_toml(&self) -> String {
         let mut text = String::new();
         let mut current = None;
         for entry in self.by_table() {
@@ -251,7 +251,7 @@ impl Effective {
     /// As JSON: `{"delivery": {"batch_size": {"value": 500, "origin": "default"}}}`; keys without a value have the value
     /// null.
     #[must_use]
-    pub(crate) fn to_json(&self) -> Value {
+    pub fn to_json(&self) -> Value {
         let mut root = Map::new();
         for entry in self.entries() {
             insert(

@@ -7,14 +7,15 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 
+use jetsink_base::secret::Secret;
+use jetsink_base::value::InvalidValue;
+use jetsink_base::variable::without_final_line_break;
+
 use super::assignment::{Assignment, Target};
 use super::keys::{self, Table};
 use super::problem::{Place, printable};
 use super::written::{Findings, Written};
 use super::{nearest, quotes};
-use crate::base::secret::Secret;
-use crate::base::value::InvalidValue;
-use crate::base::variable::without_final_line_break;
 
 const PREFIX: &str = "JETSINK_";
 /// The variable in which the `nats` command finds its server.
@@ -27,9 +28,9 @@ pub struct Environment {
     variables: BTreeMap<OsString, OsString>,
     host_name: Option<String>,
     /// The settings that flags give, in their order.
-    pub(crate) flags: Vec<Assignment>,
+    pub flags: Vec<Assignment>,
     /// The text that stands in for the file, if the variables are the configuration.
-    pub(crate) without_file: Option<Secret>,
+    pub without_file: Option<Secret>,
 }
 
 impl std::fmt::Debug for Environment {
@@ -66,7 +67,7 @@ impl Environment {
     }
 
     /// Sets each variable that has a value, and removes the others.
-    pub(crate) fn change(&mut self, variables: Vec<(String, Option<Secret>)>) {
+    pub fn change(&mut self, variables: Vec<(String, Option<Secret>)>) {
         for (name, value) in variables {
             match value {
                 Some(value) => self.variables.insert(name.into(), value.expose().into()),
@@ -86,7 +87,7 @@ impl Environment {
     }
 
     /// Drops the variables of all other keys.
-    pub(crate) fn retain_keys(&mut self, mut is_kept: impl FnMut(&str) -> bool) {
+    pub fn retain_keys(&mut self, mut is_kept: impl FnMut(&str) -> bool) {
         self.variables.retain(|name, value| {
             let rest = name.to_str().and_then(|name| name.strip_prefix(PREFIX));
             !value.is_empty() && rest.is_some_and(|rest| is_kept(&key_of(rest)))
@@ -218,7 +219,7 @@ fn assign(
 }
 
 /// If this key names the source of a secret: the keys of the secret's other sources.
-pub(crate) fn other_sources_of_secret(key: &str) -> Vec<String> {
+pub fn other_sources_of_secret(key: &str) -> Vec<String> {
     const SOURCES: [&str; 3] = ["_file", "_env", "_credential"];
     let is_secret = |name: &&str| {
         Target::find(keys::table(), &format!("{name}_credential"))
@@ -282,7 +283,7 @@ fn warn_of_single_underscores(name: &str, path: &str, table: &Table, findings: &
 }
 
 /// The variable that sets a key.
-pub(crate) fn variable_of(path: &str) -> String {
+pub fn variable_of(path: &str) -> String {
     format!(
         "{PREFIX}{}",
         path.replace('.', "__")

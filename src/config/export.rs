@@ -6,7 +6,7 @@ use super::extends::Layers;
 use super::{Assignment, ConfigError, Environment, Problem, Settings, check_except, read_text};
 
 /// As [`load`](super::load). Also returns the settings without the flags, if there are flags.
-pub(crate) fn load(
+pub fn load(
     path: &Path,
     environment: &Environment,
 ) -> Result<(Settings, Option<Settings>), ConfigError> {
@@ -27,7 +27,7 @@ pub(crate) fn load(
 }
 
 /// The settings of flags alone. The caller supplies the connection.
-pub(crate) fn of_flags(flags: Vec<Assignment>) -> Result<Settings, ConfigError> {
+pub fn of_flags(flags: Vec<Assignment>) -> Result<Settings, ConfigError> {
     let name = Path::new("the command line");
     let mut environment = Environment::default();
     environment.flags = flags;

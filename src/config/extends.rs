@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use jetsink_base::input::{Input, SMALL_FILE, expand_home};
+use jetsink_base::secret::kind_of;
+use jetsink_base::value::InvalidValue;
 use serde_json::{Map, Value, json};
 
 use super::problem::Place;
 use super::written::{Findings, Written, place_of};
 use super::{document, dropped};
-use crate::base::input::{Input, SMALL_FILE, expand_home};
-use crate::base::secret::kind_of;
-use crate::base::value::InvalidValue;
 
 pub(super) const KEY: &str = "extends";
 

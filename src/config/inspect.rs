@@ -6,19 +6,18 @@ use std::fmt::Display;
 use std::ops::RangeInclusive;
 use std::path::Path;
 
+use jetsink_base::secret::kind_of;
+use jetsink_base::text::counted;
+use jetsink_base::value::{Form, InvalidValue};
+use jetsink_message::expression::{BodyExpression, Expression, RowExpression};
+use jetsink_message::record::{FieldPath, Template};
+use jetsink_sinks::SinkTable;
 use serde_json::{Map, Value};
 
-use super::Place;
 use super::keys::{self, Key, Kind, Table, join};
 use super::problem::{Problem, printable};
 use super::written::{Findings, Places, Written, place_of};
-use super::{nearest, spelling, suspicious, variables};
-use crate::base::secret::kind_of;
-use crate::base::text::counted;
-use crate::base::value::{Form, InvalidValue};
-use crate::message::expression::{BodyExpression, Expression, RowExpression};
-use crate::message::record::{FieldPath, Template};
-use crate::sinks::SinkTable;
+use super::{Place, nearest, spelling, suspicious, variables};
 
 /// The search for a similar key is slow, and a file with more unknown keys is hardly a configuration.
 const MAX_LISTED_UNKNOWN_KEYS: usize = 100;

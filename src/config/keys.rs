@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::LazyLock;
 
+use jetsink_base::value::Form;
 use schemars::generate::SchemaSettings;
 use serde_json::{Map, Value};
 
 use super::settings::Sections;
-use crate::base::value::Form;
 
 /// The keys of one table, by name.
 pub(super) type Table = BTreeMap<String, Key>;

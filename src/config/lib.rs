@@ -16,13 +16,13 @@
 
 mod assignment;
 mod defaults;
-pub(crate) mod directory;
+pub mod directory;
 mod document;
-pub(crate) mod draft;
+pub mod draft;
 mod dropped;
 mod effective;
 mod environment;
-pub(crate) mod export;
+pub mod export;
 mod extends;
 mod inspect;
 mod json_schema;
@@ -43,8 +43,6 @@ mod variables;
 mod watcher;
 mod written;
 
-#[cfg(feature = "testing")]
-mod testing;
 #[cfg(test)]
 mod tests;
 
@@ -52,33 +50,29 @@ use std::path::Path;
 
 use figment::Figment;
 use figment::providers::Serialized;
+use jetsink_base::input::Input;
+use jetsink_base::secret::Secret;
+use jetsink_delivery::BacklogStrategy;
+use jetsink_jetstream::connection::ConnectionSettings;
 use serde_json::{Value, json};
 
-pub(crate) use assignment::Assignment;
-pub(crate) use dropped::DroppedRules;
-pub(crate) use effective::{Effective, Entry, Origin};
+pub use assignment::Assignment;
+pub use dropped::DroppedRules;
+pub use effective::{Effective, Entry, Origin};
 pub use environment::Environment;
-pub(crate) use environment::{other_sources_of_secret, variable_of};
-pub(crate) use location::{Location, accept_flag};
-pub(crate) use nearest::choice as nearest;
-pub(crate) use nearest::synonyms_of;
-pub(crate) use overrides::{Override, is_delete_url};
-pub(crate) use partitions::Partitioned;
-pub use problem::{ConfigError, Place, Problem};
-pub use settings::Settings;
-pub(crate) use written::insert;
-internal! { use json_schema::schema; }
-
-use crate::base::input::Input;
-use crate::base::secret::Secret;
-use crate::nats::ConnectionSettings;
-use crate::runner::BacklogStrategy;
+pub use environment::{other_sources_of_secret, variable_of};
 use extends::{Chain, Layers};
+pub use json_schema::schema;
+pub use location::{Location, accept_flag};
+pub use nearest::choice as nearest;
+pub use nearest::synonyms_of;
+pub use overrides::{Override, is_delete_url};
+pub use partitions::Partitioned;
+pub use problem::{ConfigError, Place, Problem};
 use settings::Sections;
+pub use settings::Settings;
+pub use written::insert;
 use written::{Findings, Written};
-
-pub(crate) use crate::base::value::duration::parse as parse_duration;
-pub(crate) use crate::base::value::size::parse as parse_size;
 
 /// Stands for the name of a file in the problems of a configuration that has none.
 const VARIABLES: &str = "the JETSINK_ variables";
@@ -89,7 +83,7 @@ pub struct Loaded {
     /// The settings of the components.
     pub settings: Settings,
     /// The values in effect and where they come from, without secrets.
-    pub(crate) effective: Effective,
+    pub effective: Effective,
 }
 
 /// Loads the file and the overrides of the environment. The file is TOML, YAML or JSON; `-` is standard input.
@@ -120,7 +114,7 @@ fn read_text<'a>(
 }
 
 /// The `[nats]` section alone, for a command that needs no pipeline. Its servers can be missing.
-pub(crate) fn connection(environment: &Environment) -> Result<ConnectionSettings, ConfigError> {
+pub fn connection(environment: &Environment) -> Result<ConnectionSettings, ConfigError> {
     if !environment.has_variables() {
         return Ok(ConnectionSettings::default());
     }
@@ -133,7 +127,7 @@ pub(crate) fn connection(environment: &Environment) -> Result<ConnectionSettings
 
 /// Loads the configuration of `first` again. A pipe cannot be read twice, so its first text is used: the keys and schemas that it
 /// names can still have changed.
-pub(crate) fn reload(
+pub fn reload(
     path: &Path,
     first: &Effective,
     environment: &Environment,
@@ -203,7 +197,7 @@ fn check_except(
 }
 
 /// Whether the configuration has a key with this whole path.
-pub(crate) fn is_key(path: &str) -> bool {
+pub fn is_key(path: &str) -> bool {
     assignment::Target::find(keys::table(), path).is_some()
 }
 

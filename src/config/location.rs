@@ -3,12 +3,13 @@
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
+use jetsink_base::derived_durable::is_derived;
+use jetsink_base::input::{Input, expand_home};
+use jetsink_base::text::shell_word;
+use jetsink_diagnostics::{FlagCommands, FlagOrigin, PipelineForm};
+use jetsink_nats::BindMode;
+
 use super::{Environment, Settings};
-use crate::base::derived_durable::is_derived;
-use crate::base::input::{Input, expand_home};
-use crate::base::text::shell_word;
-use crate::diagnostics::{FlagCommands, FlagOrigin, PipelineForm};
-use crate::nats::BindMode;
 
 const WITH_VARIABLES: &str = " with the daemon's JETSINK_ variables";
 
@@ -16,21 +17,21 @@ const WITH_VARIABLES: &str = " with the daemon's JETSINK_ variables";
 ///
 /// All locations compare as equal, so that two [`Settings`] are equal if their settings are.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Location {
+pub struct Location {
     source: Source,
     /// The file that was read, even if `--set` changes it.
     file: Option<PathBuf>,
     has_variables: bool,
     /// Set if flags describe the whole pipeline.
-    pub(crate) flags: Option<Box<FlagOrigin>>,
+    pub flags: Option<Box<FlagOrigin>>,
     /// The file was proposed just now, for this run.
-    pub(crate) is_fresh_proposal: bool,
+    pub is_fresh_proposal: bool,
     /// Set if the flags of `jetsink run` describe the whole pipeline.
-    pub(crate) flag_commands: Option<Box<FlagCommands>>,
+    pub flag_commands: Option<Box<FlagCommands>>,
     /// Such a pipeline creates its missing dead-letter stream at its first rejection.
-    pub(crate) creates_letter_stream: bool,
+    pub creates_letter_stream: bool,
     /// For such a pipeline: the `jetsink dlq ui` for its server and its dead-letter stream.
-    pub(crate) console_of_flags: Option<String>,
+    pub console_of_flags: Option<String>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -69,7 +70,7 @@ impl Location {
     }
 
     /// The location of a file that was made from flags.
-    pub(crate) fn of_saved_file(path: &Path) -> Self {
+    pub fn of_saved_file(path: &Path) -> Self {
         Self::new(path, &Environment::default())
     }
 
@@ -81,12 +82,12 @@ impl Location {
         location
     }
 
-    pub(crate) const fn is_in_directory(&self) -> bool {
+    pub const fn is_in_directory(&self) -> bool {
         matches!(self.source, Source::FileOfDirectory(_))
     }
 
     /// How the user has described the pipeline, which advice must follow.
-    pub(crate) fn form(&self) -> PipelineForm<'_> {
+    pub fn form(&self) -> PipelineForm<'_> {
         match &self.flag_commands {
             Some(commands) => PipelineForm::Flags(commands),
             None => PipelineForm::File(self.toml_file()),
@@ -102,12 +103,12 @@ impl Location {
         }
     }
 
-    pub(crate) fn file(&self) -> Option<&Path> {
+    pub fn file(&self) -> Option<&Path> {
         self.file.as_deref()
     }
 
     /// Whether jetsink has chosen the name of this durable, and not the user.
-    pub(crate) fn derives(&self, durable: &str) -> bool {
+    pub fn derives(&self, durable: &str) -> bool {
         match &self.flags {
             Some(flags) => flags.derives_durable,
             None => is_derived(durable),
@@ -115,7 +116,7 @@ impl Location {
     }
 
     /// How to name the durable.
-    pub(crate) fn durable_setting(&self, name: &str) -> String {
+    pub fn durable_setting(&self, name: &str) -> String {
         match self.flags {
             Some(_) => format!("--durable {}", shell_word(name)),
             None => format!("consumer.durable = \"{name}\""),
@@ -123,7 +124,7 @@ impl Location {
     }
 
     /// How to accept these tokens.
-    pub(crate) fn accept_setting(&self, tokens: &[String]) -> String {
+    pub fn accept_setting(&self, tokens: &[String]) -> String {
         match self.flags {
             Some(_) => accept_flag(tokens),
             None => format!("consumer.accept = {}", toml::Value::from(tokens.to_vec())),
@@ -131,7 +132,7 @@ impl Location {
     }
 
     /// How to start a new durable at a stream sequence.
-    pub(crate) fn start_setting(&self, sequence: impl Display) -> String {
+    pub fn start_setting(&self, sequence: impl Display) -> String {
         match self.flags {
             Some(_) => format!("--from-sequence {sequence}"),
             None => format!(
@@ -142,7 +143,7 @@ impl Location {
 
     /// Advises a command that needs a file, such as `consumer plan`, on a line of its own. For flags,
     /// the line begins with the `jetsink init` that writes the file.
-    pub(crate) fn command_with_file(&self, command: &str) -> String {
+    pub fn command_with_file(&self, command: &str) -> String {
         let Some(flags) = &self.flags else {
             return format!("run:\n  {}", self.shell_line(command, self.file()));
         };
@@ -151,7 +152,7 @@ impl Location {
     }
 
     /// For flags: how to get the file that the commands of other advice need.
-    pub(crate) fn saving_advice(&self) -> Option<String> {
+    pub fn saving_advice(&self) -> Option<String> {
         let FlagOrigin {
             init,
             file,
@@ -164,7 +165,7 @@ impl Location {
     }
 
     /// The command that opens the console. In a directory, the console shows all pipelines.
-    pub(crate) fn console_command(&self) -> String {
+    pub fn console_command(&self) -> String {
         if let Some(command) = &self.console_of_flags {
             return command.clone();
         }
@@ -178,7 +179,7 @@ impl Location {
     }
 
     /// The command that gives new fields their columns.
-    pub(crate) fn add_columns_command(&self) -> String {
+    pub fn add_columns_command(&self) -> String {
         if let Some(flags) = &self.flags {
             let command = command_line("columns --add", Some(Path::new(&flags.file)));
             return format!("{} && {command}", flags.init);
@@ -213,7 +214,7 @@ impl Location {
 }
 
 /// The flag that accepts these tokens.
-pub(crate) fn accept_flag(tokens: &[String]) -> String {
+pub fn accept_flag(tokens: &[String]) -> String {
     format!("--set consumer.accept={}", shell_word(&tokens.join(",")))
 }
 
@@ -225,12 +226,12 @@ fn command_line(command: &str, config: Option<&Path>) -> String {
 
 impl Settings {
     /// Whether a redrive should write into the sink, where no other consumer gets its messages.
-    pub(crate) fn redrives_through_pipeline(&self) -> bool {
+    pub fn redrives_through_pipeline(&self) -> bool {
         !self.consumer.watches() && self.sink_sharing.allows_writes_beside_daemon()
     }
 
     /// How to create the deleted durable of an interest stream, as the end of a sentence.
-    pub(crate) fn durable_creation_advice(&self) -> String {
+    pub fn durable_creation_advice(&self) -> String {
         let consumer = &self.consumer;
         // With `bind`, the file need not have the durable's filters, so jetsink cannot create it.
         let may_apply = consumer.mode != BindMode::Bind;
@@ -253,7 +254,7 @@ impl Settings {
     }
 
     /// The end of a sentence, such as `run: jetsink dlq redrive …`.
-    pub(crate) fn redrive_advice(&self) -> String {
+    pub fn redrive_advice(&self) -> String {
         let is_direct = self.redrives_through_pipeline();
         let advise = |config| self.location.advise("dlq redrive", config);
         let mut advice = match &self.location.source {
@@ -340,10 +341,9 @@ mod tests {
             let text = format!(
                 "nats.servers = ['127.0.0.1:1']\nconsumer = {{ stream = 'S', durable = 'd' }}\nsink = {sink}"
             );
-            let mut settings =
-                crate::config::parse(&text, Path::new("a.toml"), &Environment::with([]))
-                    .unwrap()
-                    .settings;
+            let mut settings = crate::parse(&text, Path::new("a.toml"), &Environment::with([]))
+                .unwrap()
+                .settings;
             assert!(settings.redrive_advice().contains("-c FILE"));
             settings.location.source = Source::FileOfDirectory("/my pipelines/a.toml".into());
             assert_eq!(

@@ -4,14 +4,15 @@
 
 use std::collections::BTreeSet;
 
+use jetsink_base::subject::SubjectPattern;
+use jetsink_base::value::Checks;
+use jetsink_nats::ConsumerSettings;
+use jetsink_runner::DeliverySettings;
+use jetsink_sinks_contract::RecordKey;
+use jetsink_stages::RuleContext;
+use jetsink_stages::transform::TransformSettings;
+
 use super::Settings;
-use crate::base::subject::SubjectPattern;
-use crate::base::value::Checks;
-use crate::nats::ConsumerSettings;
-use crate::runner::DeliverySettings;
-use crate::sinks::RecordKey;
-use crate::stages::RuleContext;
-use crate::stages::transform::TransformSettings;
 
 /// Each restart during the wait for a migration delivers the waiting event again, and that must
 /// never make it a dead letter.
@@ -77,7 +78,7 @@ pub(super) fn check(
 impl Settings {
     /// Returns whether the key reads events of Debezium without `decode`, and from any subjects that
     /// match a wildcard. Other publishers have `before` and `after` too, so users can accept that.
-    pub(crate) fn may_mix_source_tables(&self) -> bool {
+    pub fn may_mix_source_tables(&self) -> bool {
         let (transform, filters) = (&self.gate.transform, &self.consumer.filter_subjects);
         let key = self.sink_facts().key;
         key.is_some_and(|key| source_tables(transform, filters, key) == SourceTables::Undecoded)
@@ -140,12 +141,11 @@ fn count_subjects(rules: &[&SubjectPattern], filters: &[String]) -> Option<usize
     Some(subjects.len())
 }
 
-#[cfg(feature = "sqlite")]
 #[cfg(test)]
 mod tests {
     use std::path::Path;
 
-    use crate::config::{self, Environment};
+    use crate::{self as config, Environment};
 
     const ID: &str = "key = ['id']\ncolumns.id = 'payload.id'";
     const DEBEZIUM: &str = "decode = 'debezium'";

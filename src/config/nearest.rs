@@ -1,7 +1,8 @@
 //! The remedy for an unknown key: the existing key with the most similar name.
 
+use jetsink_sinks::SinkTable;
+
 use super::keys::{self, Table};
-use crate::sinks::SinkTable;
 
 /// The stem of each secret setting (before `_file`, `_env` or `_credential`), with the unknown keys
 /// under which people write the secret itself.
@@ -117,7 +118,7 @@ fn without_indices(path: &str) -> String {
 }
 
 /// jetsink's words for a word of other programs.
-pub(crate) fn synonyms_of(word: &str) -> impl Iterator<Item = &'static str> {
+pub fn synonyms_of(word: &str) -> impl Iterator<Item = &'static str> {
     let pairs = SYNONYMS
         .iter()
         .filter(move |(others, _)| others.contains(&word));
@@ -126,7 +127,7 @@ pub(crate) fn synonyms_of(word: &str) -> impl Iterator<Item = &'static str> {
 
 /// The candidate that `text` is a synonym of; else the most similar one, if it is similar enough to be a typing error.
 #[must_use]
-pub(crate) fn choice<'text>(text: &str, candidates: &'text [String]) -> Option<&'text str> {
+pub fn choice<'text>(text: &str, candidates: &'text [String]) -> Option<&'text str> {
     let text = text.to_lowercase();
     let mut meant = synonyms_of(&text);
     if let Some(found) =
@@ -135,7 +136,7 @@ pub(crate) fn choice<'text>(text: &str, candidates: &'text [String]) -> Option<&
         return Some(found);
     }
     let max_typos = (text.chars().count() / 3).clamp(1, 4);
-    crate::base::text::nearest(&text, candidates, max_typos).map(String::as_str)
+    jetsink_base::text::nearest(&text, candidates, max_typos).map(String::as_str)
 }
 
 /// The key with a similar name in the same table; else the same name in another table; else a similar path.
@@ -187,7 +188,7 @@ mod tests {
     use super::*;
 
     #[test]
-    #[cfg(feature = "iceberg")]
+    #[cfg(feature = "_full-tests")]
     fn a_key_that_only_databases_have_gets_its_own_remedy() {
         let remedy = remedy("sink.iceberg.key", keys::table(), "iceberg");
         assert!(remedy.contains("one row for each message"), "{remedy}");

@@ -1,32 +1,32 @@
 //! The settings of variables and flags, as `jetsink init` writes them into a file.
 
+use jetsink_base::value::{Form, may_have_secret};
 use serde_json::Value;
 
 use super::assignment::{Parsed, Target};
 use super::keys::{self, Kind};
 use super::written::Findings;
 use super::{Environment, Place, effective, spelling};
-use crate::base::value::{Form, may_have_secret};
 
 /// Whether this key has a webhook's URL for deletes. A file that left it out would send its deletes to
 /// the URL of the writes, so a secret one is written as `delete_url_env`.
-pub(crate) fn is_delete_url(key: &str) -> bool {
+pub fn is_delete_url(key: &str) -> bool {
     key.ends_with(".delete_url")
 }
 
 /// A key, or one entry of a map, with its value.
-pub(crate) struct Override {
-    pub(crate) place: Place,
-    pub(crate) key: String,
-    pub(crate) entry: Option<String>,
-    pub(crate) value: Value,
+pub struct Override {
+    pub place: Place,
+    pub key: String,
+    pub entry: Option<String>,
+    pub value: Value,
     /// Whether the value can be a secret, which no file may get.
-    pub(crate) is_secret: bool,
+    pub is_secret: bool,
 }
 
 impl Environment {
     /// The valid overrides that are in effect, in their written order.
-    pub(crate) fn overrides(&self) -> Vec<Override> {
+    pub fn overrides(&self) -> Vec<Override> {
         let table = keys::table();
         let mut overrides: Vec<Override> = Vec::new();
         for assignment in self.assignments(table, &mut Findings::default()) {

@@ -1,16 +1,17 @@
 //! A configuration with `consumer.partitions` stands for one pipeline for each partition.
 
+use jetsink_base::value::{Checks, PipelineValues};
+use jetsink_sinks::SinkTable;
+
 use super::settings::Settings;
-use crate::base::value::{Checks, PipelineValues};
-use crate::sinks::SinkTable;
 
 /// What the partitions need beside `[consumer]`.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Partitioned {
+pub struct Partitioned {
     /// `consumer.partitions.daemons`.
-    pub(crate) daemons: u32,
+    pub daemons: u32,
     /// The number of this daemon, if its name has one.
-    pub(crate) daemon: Option<u32>,
+    pub daemon: Option<u32>,
     /// The sink of each partition, with `{partition}` replaced.
     sinks: Vec<SinkTable>,
 }
@@ -27,7 +28,7 @@ impl Partitioned {
     }
 
     /// Whether the sinks of all partitions have the same settings.
-    pub(crate) fn has_one_sink(&self) -> bool {
+    pub fn has_one_sink(&self) -> bool {
         self.sinks
             .iter()
             .all(|sink| Some(sink) == self.sinks.first())
@@ -65,7 +66,7 @@ impl Partitioned {
 
 impl Settings {
     /// The pipeline of one partition. `None`: there is no such partition.
-    pub(crate) fn of_partition(&self, partition: u32) -> Option<Self> {
+    pub fn of_partition(&self, partition: u32) -> Option<Self> {
         let sinks = &self.partitioned.as_ref()?.sinks;
         let sink = sinks.get(usize::try_from(partition).ok()?)?;
         let mut connection = self.connection.clone();
@@ -97,7 +98,7 @@ impl Settings {
     }
 
     /// The pipelines of all partitions, in their order; without partitions, this one.
-    pub(crate) fn pipelines(&self) -> Vec<Self> {
+    pub fn pipelines(&self) -> Vec<Self> {
         if self.partitioned.is_none() {
             return vec![self.clone()];
         }

@@ -6,7 +6,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use crate::base::secret::{REDACTED, kind_of};
+use jetsink_base::secret::{REDACTED, kind_of};
 
 /// Where a value is written.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -95,7 +95,7 @@ pub enum ConfigError {
 
 impl ConfigError {
     /// The first few problems on one line, for a log line or a status.
-    pub(crate) fn brief(&self) -> String {
+    pub fn brief(&self) -> String {
         const MAX_LISTED_PROBLEMS: usize = 3;
         let Self::Invalid(problems) = self else {
             return self.to_string();

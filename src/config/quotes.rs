@@ -1,11 +1,12 @@
 //! Quotes that were copied into a variable or `--set`. They are part of the value there, and
 //! `docker run --env-file` does not remove them either.
 
+use jetsink_base::value::{Form, InvalidValue};
+use jetsink_message::expression::RowExpression;
+use jetsink_message::record::FieldPath;
+
 use super::assignment::Target;
 use super::keys::Kind;
-use crate::base::value::{Form, InvalidValue};
-use crate::message::expression::RowExpression;
-use crate::message::record::FieldPath;
 
 const QUOTES: [(char, char); 4] = [('"', '"'), ('\'', '\''), ('“', '”'), ('‘', '’')];
 

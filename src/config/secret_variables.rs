@@ -1,23 +1,23 @@
 //! Finds the environment variables from which the sink reads its secrets.
 
+use jetsink_base::secret::{SecretError, SecretSource};
+use jetsink_base::value::Form;
 use serde_json::Value;
 
 use super::Settings;
 use super::keys::{self, Kind, join};
-use crate::base::secret::{SecretError, SecretSource};
-use crate::base::value::Form;
 
 /// A secret that a running process can never get, since nobody can change its environment.
 #[derive(Debug, thiserror::Error)]
 #[error("{key}: {cause}; set it, and start jetsink again")]
-pub(crate) struct UnsetSecretVariable {
+pub struct UnsetSecretVariable {
     key: String,
     cause: SecretError,
 }
 
 impl Settings {
     /// Fails if a key of the chosen sink, such as `password_env`, names a variable that is not set.
-    pub(crate) fn require_secret_variables(&self) -> Result<(), UnsetSecretVariable> {
+    pub fn require_secret_variables(&self) -> Result<(), UnsetSecretVariable> {
         for (key, name) in self.secret_variables() {
             if let Err(cause) = SecretSource::Environment(name).read() {
                 return Err(UnsetSecretVariable { key, cause });
@@ -70,7 +70,7 @@ fn collect(value: &Value, kind: &Kind, path: &str, found: &mut Vec<(String, Stri
 mod tests {
     use std::path::Path;
 
-    use crate::config::{Environment, parse};
+    use crate::{Environment, parse};
 
     #[test]
     fn only_the_secrets_of_the_chosen_sink_count() {

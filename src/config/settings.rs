@@ -1,87 +1,86 @@
 //! The settings of all components, and the sections in which they are written.
 
+use jetsink_base::value::Defaulted;
+use jetsink_jetstream::connection::ConnectionSettings;
+use jetsink_nats::{ConsumerSettings, PublisherSettings};
+use jetsink_runner::{DeliverySettings, RejectionSettings};
+use jetsink_sinks::SinkTable;
+use jetsink_sinks_contract::{Sharing, SinkFacts, WrittenIn};
+use jetsink_stages::authenticity::AuthenticityTable;
+use jetsink_stages::encryption::EncryptionTable;
+use jetsink_stages::metadata::{MetadataSettings, SecurityLabelTable};
+use jetsink_stages::policy::PolicyTable;
+use jetsink_stages::transform::TransformTable;
+use jetsink_stages::{GateSettings, RuleContext, SizeLimits};
+use jetsink_telemetry::{AdminSettings, LoggingSettings};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer};
 
 use super::partitions::Partitioned;
-use crate::base::value::Defaulted;
-use crate::nats::{ConnectionSettings, ConsumerSettings, PublisherSettings};
-use crate::runner::{DeliverySettings, RejectionSettings};
-use crate::sinks::{FactsContext, Sharing, SinkFacts, SinkTable, WrittenIn};
-use crate::stages::authenticity::AuthenticityTable;
-use crate::stages::encryption::EncryptionTable;
-use crate::stages::metadata::{MetadataSettings, SecurityLabelTable};
-use crate::stages::policy::PolicyTable;
-use crate::stages::transform::TransformTable;
-use crate::stages::{GateSettings, RuleContext, SizeLimits};
-use crate::telemetry::{AdminSettings, LoggingSettings};
 
 /// The checked configuration. Only [`super::load`] makes it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Settings {
     /// `[nats]`.
-    pub(crate) connection: ConnectionSettings,
+    pub connection: ConnectionSettings,
     /// `nats.context`: a context of the nats command that gives servers, credentials and TLS files; `connection.servers` is
     /// empty then. `connection.inbox_prefix` and `connection.domain` win over the context when they are set.
-    pub(crate) context: Option<String>,
+    pub context: Option<String>,
     /// `[consumer]`.
-    pub(crate) consumer: ConsumerSettings,
+    pub consumer: ConsumerSettings,
     /// `[delivery]`, with what `[dead_letter]` says about rejected messages.
-    pub(crate) delivery: DeliverySettings,
+    pub delivery: DeliverySettings,
     /// `[dead_letter]`; `None` = rejected messages stay on the stream.
-    pub(crate) dead_letter: Option<PublisherSettings>,
+    pub dead_letter: Option<PublisherSettings>,
     /// Without `dead_letter`: where dead letters go once a stream captures their subject.
-    pub(crate) awaited_dead_letter: Option<Box<PublisherSettings>>,
+    pub awaited_dead_letter: Option<Box<PublisherSettings>>,
     /// `[message_metadata]`, `[message_authenticity]`, `[size_policy]`, `[pre_sink_policy]`,
     /// `[transform]`, `[encryption]`.
     pub gate: GateSettings,
     /// `[sink]`.
-    pub(crate) sink: Box<SinkTable>,
+    pub sink: Box<SinkTable>,
     /// One of the sink's facts as it was at loading, since a directory compares each pair of pipelines.
-    pub(crate) sink_sharing: Sharing,
+    pub sink_sharing: Sharing,
     /// What jetsink needs to notice rules and paths that do not fit the messages.
-    pub(crate) rule_context: RuleContext,
+    pub rule_context: RuleContext,
     /// A setting of the sink has `{instance}`, so each daemon may have a destination of its own.
-    pub(crate) has_sink_per_instance: bool,
+    pub has_sink_per_instance: bool,
     /// The sink's URL is written in the file, and does not come from a secret, a variable or `--set`.
-    pub(crate) has_written_url: bool,
+    pub has_written_url: bool,
     /// `dead_letter.include_payload` is set, and does not just have its default.
-    pub(crate) has_payload_choice: bool,
+    pub has_payload_choice: bool,
     /// The rules of an extended file that a section of this file replaces.
-    pub(crate) dropped_rules: Vec<super::DroppedRules>,
+    pub dropped_rules: Vec<super::DroppedRules>,
     /// `[admin]`.
-    pub(crate) admin: AdminSettings,
+    pub admin: AdminSettings,
     /// `[logging]`.
-    pub(crate) logging: LoggingSettings,
+    pub logging: LoggingSettings,
     /// The settings that give way to limits of the server and the durable.
-    pub(crate) defaulted: Defaulted,
+    pub defaulted: Defaulted,
     /// Warnings for the log at start, without secrets.
     pub warnings: Vec<String>,
     /// Those of the `warnings` that concern a variable of the process.
-    pub(crate) environment_warnings: Vec<String>,
+    pub environment_warnings: Vec<String>,
     /// With `consumer.partitions`, these settings stand for one pipeline for each partition.
-    pub(crate) partitioned: Option<Partitioned>,
+    pub partitioned: Option<Partitioned>,
     /// Where the configuration comes from, for the commands that jetsink advises.
-    pub(crate) location: super::Location,
+    pub location: super::Location,
 }
 
 impl Settings {
     /// What the sink states about itself now. A URL in a secret is read again, so keep the result
     /// rather than ask for each message.
-    pub(crate) fn sink_facts(&self) -> SinkFacts {
+    pub fn sink_facts(&self) -> SinkFacts {
         let written_in = match self.location.flags {
             Some(_) => WrittenIn::Flags,
             None => WrittenIn::File,
         };
-        self.sink.chosen().facts(&FactsContext {
-            stream: &self.consumer.stream,
-            durable: &self.consumer.durable,
-            written_in,
-        })
+        self.sink
+            .facts_as_written(&self.consumer.stream, &self.consumer.durable, written_in)
     }
 
     /// Refuses what needs a sink, such as `an audit`, if this pipeline only watches its durable.
-    pub(crate) fn require_sink(&self, what: &'static str) -> Result<(), OnlyWatches> {
+    pub fn require_sink(&self, what: &'static str) -> Result<(), OnlyWatches> {
         if self.consumer.watches() {
             let durable = self.consumer.durable.clone();
             return Err(OnlyWatches { what, durable });
@@ -95,7 +94,7 @@ impl Settings {
     "{what} is not possible with consumer.mode = \"watch\": the application of durable {durable} \
      handles its messages, and jetsink has no sink"
 )]
-pub(crate) struct OnlyWatches {
+pub struct OnlyWatches {
     what: &'static str,
     durable: String,
 }

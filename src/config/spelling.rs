@@ -3,15 +3,14 @@
 
 use std::path::Path;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_base::input::expand_home;
+use jetsink_base::secret::server_url;
+use jetsink_base::value::{Form, address, size};
 use jiff::civil::DateTime;
 use serde_json::{Number, Value};
 
 use super::keys::{Kind, join};
-use crate::base::clock::Timestamp;
-use crate::base::input::expand_home;
-use crate::base::secret::server_url;
-use crate::base::value::size;
-use crate::base::value::{Form, address};
 
 /// Rewrites one value, but not the values in it. Returns a warning if that needed an assumption.
 pub(super) fn normalize(value: &mut Value, kind: &Kind) -> Option<String> {

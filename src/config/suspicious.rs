@@ -1,7 +1,7 @@
 //! Texts that are valid and probably do something else than their writer thinks. Each gets a warning that does not quote it.
 
-use crate::base::value::Form;
-use crate::message::record::Template;
+use jetsink_base::value::Form;
+use jetsink_message::record::Template;
 
 /// Keys of plain text that name the local destination of a sink.
 const DESTINATIONS: [&str; 2] = ["directory", "path"];

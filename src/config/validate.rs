@@ -2,26 +2,28 @@
 
 use std::path::Path;
 
+use jetsink_base::subject::SubjectPattern;
+use jetsink_base::value::{ByteSize, Checks, Mistake, PipelineValues};
+use jetsink_dead_letter::Format;
+use jetsink_delivery::Order;
+use jetsink_nats::{AckPolicy, HeadersOnly, PublisherSettings};
+use jetsink_runner::TemporaryFailureAction;
+use jetsink_sinks::SinkTable;
+use jetsink_sinks_contract::{LateWrite, SinkFacts};
+use jetsink_stages::GateSettings;
+use jetsink_stages::authenticity::{Authenticity, SignedField};
+use jetsink_stages::encryption::EncryptionSettings;
+use jetsink_stages::metadata::MetadataSettings;
+use jetsink_stages::policy::Policy;
+use jetsink_stages::transform::TransformSettings;
+
 use super::defaults::{ack_wait, allow_growth, defaulted};
 use super::keys::join;
-use super::mirrors;
 use super::partitions::Partitioned;
 use super::problem::{Place, Problem};
 use super::settings::{Sections, Settings};
-use super::watcher;
 use super::written::{Findings, Places, Written, place_of};
-use crate::base::subject::SubjectPattern;
-use crate::base::value::{ByteSize, Checks, Mistake, PipelineValues};
-use crate::dead_letter::Format;
-use crate::nats::{AckPolicy, HeadersOnly, PublisherSettings};
-use crate::runner::{Order, TemporaryFailureAction};
-use crate::sinks::{LateWrite, SinkFacts, SinkTable};
-use crate::stages::GateSettings;
-use crate::stages::authenticity::{Authenticity, SignedField};
-use crate::stages::encryption::EncryptionSettings;
-use crate::stages::metadata::MetadataSettings;
-use crate::stages::policy::Policy;
-use crate::stages::transform::TransformSettings;
+use super::{mirrors, watcher};
 
 /// The section name for checks whose keys are whole paths.
 const ROOT: &str = "";

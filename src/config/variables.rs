@@ -1,10 +1,11 @@
 //! Refuses `${NAME}` in an address or a secret. jetsink replaces no variables, so it would connect or
 //! log in with these very characters.
 
+use jetsink_base::value::{Form, InvalidValue};
+use jetsink_message::record::FieldPath;
+
 use super::keys::is_header_map;
 use super::{is_key, variable_of};
-use crate::base::value::{Form, InvalidValue};
-use crate::message::record::FieldPath;
 
 /// Checks the text of the key at `path`.
 pub(super) fn check(path: &str, text: &str, form: Form) -> Result<(), InvalidValue> {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::base::value::Checks;
+use jetsink_base::value::Checks;
 
 /// The sections that work on the messages of a sink.
 const SINK_SECTIONS: [&str; 7] = [

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use jetsink_base::value::InvalidValue;
+use jetsink_stages::RuleContext;
 use serde_json::{Map, Value};
 
 use super::keys::{self, Table};
 use super::problem::{Place, Problem};
-use crate::base::value::InvalidValue;
-use crate::stages::RuleContext;
 
 /// Places by path: of keys, of tables, and of list members (`nats.servers[0]`).
 pub(super) type Places = BTreeMap<String, Place>;
@@ -113,7 +113,7 @@ impl Written {
 }
 
 /// Sets the value at a path. Creates missing tables around it.
-pub(crate) fn insert(tree: &mut Map<String, Value>, path: &str, value: Value) {
+pub fn insert(tree: &mut Map<String, Value>, path: &str, value: Value) {
     match path.split_once('.') {
         None => drop(tree.insert(path.to_owned(), value)),
         Some((name, rest)) => {

@@ -14,11 +14,10 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use jetsink_base::value::address;
+use jetsink_operations::dead_letters::DlqError;
 use sha2::{Digest as _, Sha256};
 use tokio::time::timeout;
-
-use crate::base::value::address;
-use crate::operations::dead_letters::DlqError;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 const RESPONSE_HEADERS: [(&str, &str); 6] = [

@@ -4,14 +4,15 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::error::chain;
+use jetsink_nats::{Connection, NatsError};
+use jetsink_operations::dead_letters::DlqError;
+use jetsink_operations::dead_letters::pipelines::KnownPipelines;
+use jetsink_operations::dead_letters::session::DlqSession;
+use jetsink_stages::encryption::Decryptor;
+
 use super::transcript::Recorder;
 use super::{Log, Options};
-use crate::base::error::chain;
-use crate::nats::{Connection, NatsError};
-use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::pipelines::KnownPipelines;
-use crate::operations::dead_letters::session::DlqSession;
-use crate::stages::encryption::Decryptor;
 
 pub(super) struct Backend {
     connection: Connection,

@@ -4,6 +4,9 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use jetsink_base::text::on_one_line;
+use jetsink_operations::dead_letters::DlqError;
+use jetsink_operations::dead_letters::session::DlqSession;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
@@ -12,9 +15,6 @@ use tokio_util::task::TaskTracker;
 use super::backend::Backend;
 use super::transcript::Recorder;
 use super::work::{Figures, Preview, Work};
-use crate::base::text::on_one_line;
-use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::session::DlqSession;
 
 /// Jobs whose pages stay available.
 const MAX_JOBS: usize = 8;

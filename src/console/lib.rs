@@ -29,27 +29,26 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use axum::middleware::from_fn_with_state;
+use jetsink_operations::dead_letters::DlqError;
+use jetsink_operations::dead_letters::session::DlqSession;
 use tokio::net::TcpListener;
 
 use self::access::Token;
 use self::backend::Backend;
-
 use self::job::Jobs;
 use self::survey::Surveys;
-use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::session::DlqSession;
 
 /// Writes whole lines.
 type Log = fn(&str) -> std::io::Result<()>;
 
 /// How the console runs.
-pub(crate) struct Options {
+pub struct Options {
     /// A loopback address.
-    pub(crate) listen: SocketAddr,
-    pub(crate) audit_file: Option<PathBuf>,
+    pub listen: SocketAddr,
+    pub audit_file: Option<PathBuf>,
 
     /// Takes the lines that must outlast a page: results, and audit lines without a file.
-    pub(crate) log: Log,
+    pub log: Log,
 }
 
 /// What all requests share.
@@ -60,7 +59,7 @@ struct Console {
 }
 
 /// A console that has its port, and does not respond yet.
-pub(crate) struct Server {
+pub struct Server {
     listener: TcpListener,
     address: SocketAddr,
     token: Arc<Token>,
@@ -68,11 +67,11 @@ pub(crate) struct Server {
 }
 
 /// The work that goes on after the console has stopped responding.
-pub(crate) struct RemainingJobs(Arc<Console>);
+pub struct RemainingJobs(Arc<Console>);
 
 impl Server {
     /// The console uses the connection, the stream, the pipelines and the keys of the session.
-    pub(crate) async fn bind(session: &DlqSession, options: Options) -> Result<Self, DlqError> {
+    pub async fn bind(session: &DlqSession, options: Options) -> Result<Self, DlqError> {
         let listen = options.listen;
         let failed = |error| cannot_listen(listen, &error);
         let listener = TcpListener::bind(listen).await.map_err(failed)?;
@@ -89,11 +88,11 @@ impl Server {
     }
 
     /// The address to open. It contains the token.
-    pub(crate) fn url(&self) -> String {
+    pub fn url(&self) -> String {
         format!("http://{}/{}/", self.address, self.token.as_str())
     }
 
-    pub(crate) async fn serve_until(
+    pub async fn serve_until(
         self,
         stop: impl Future<Output = ()> + Send,
     ) -> Result<RemainingJobs, DlqError> {
@@ -112,7 +111,7 @@ impl Server {
 
 impl RemainingJobs {
     /// Stops every job, and waits until the running one has completed what is in flight.
-    pub(crate) async fn stop(self) {
+    pub async fn stop(self) {
         self.0.jobs.stop_all().await;
     }
 }

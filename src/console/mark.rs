@@ -2,15 +2,14 @@
 
 use std::ops::Range;
 
+use jetsink_base::json;
+use jetsink_base::position::Position;
+use jetsink_base::reason::ReasonCode;
+use jetsink_config::Loaded;
+use jetsink_dead_letter::Summary;
+use jetsink_delivery::Rejection;
+use jetsink_message::record::{PathStep, parse_step};
 use serde_json::Value;
-
-use crate::base::json;
-use crate::base::position::Position;
-use crate::base::reason::ReasonCode;
-use crate::config::Loaded;
-use crate::dead_letter::Summary;
-use crate::delivery::Rejection;
-use crate::message::record::{PathStep, parse_step};
 
 /// The signatures of gzip and zstd. An error in such a body counts decompressed bytes.
 const COMPRESSION_SIGNATURES: [&[u8]; 2] = [b"\x1f\x8b", b"\x28\xb5\x2f\xfd"];
@@ -165,8 +164,9 @@ fn value_at(body: &str, path: &[String]) -> Option<Mark> {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_doubles::builders::too_large;
+
     use super::*;
-    use crate::testing::builders::too_large;
 
     const BODY: &str = r#"{"a":[1,{"b/c":22}]}"#;
 

@@ -3,14 +3,13 @@
 
 use std::fmt::Display;
 
-use url::form_urlencoded::{self, Serializer};
-
-use crate::base::reason::Stage;
-use crate::base::subject::SubjectPattern;
-use crate::operations::arguments::{
+use jetsink_base::reason::Stage;
+use jetsink_base::subject::SubjectPattern;
+use jetsink_operations::arguments::{
     ArgumentError, parse_expression, parse_header, parse_range, parse_reason, parse_time,
 };
-use crate::operations::dead_letters::selection::LetterSelection;
+use jetsink_operations::dead_letters::selection::LetterSelection;
+use url::form_urlencoded::{self, Serializer};
 
 /// The fields of a [`LetterSelection`], with their labels.
 const FILTERS: [(&str, &str); 16] = [
@@ -241,9 +240,10 @@ impl Filter {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_base::clock::Timestamp;
+    use jetsink_dead_letter::Summary;
+
     use super::*;
-    use crate::base::clock::Timestamp;
-    use crate::dead_letter::Summary;
 
     #[test]
     fn every_field_of_a_filter_narrows_the_selection() {

@@ -1,11 +1,11 @@
 //! Keeps the progress and the notes of an operation, so that its page can show them.
 
+use jetsink_operations::dead_letters::session::{LetterNote, Reporter};
+use jetsink_operations::progress::ProgressReporter;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::Log;
-use crate::operations::dead_letters::session::{LetterNote, Reporter};
-use crate::operations::progress::ProgressReporter;
 
 /// Notes about single dead letters. Further ones are only counted.
 const MAX_NOTES: usize = 20;

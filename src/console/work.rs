@@ -6,26 +6,26 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::backend::Backend;
-use super::pages::text::{PreviewText, Row, long};
-use super::params::{Filter, InputError, Params};
-use crate::config::Partitioned;
-use crate::operations::arguments::parse_publish_subject;
-use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::cause::cause_of_error;
-use crate::operations::dead_letters::discard;
-use crate::operations::dead_letters::durables::CountsByDurable;
-use crate::operations::dead_letters::frequent::FrequentValues;
-use crate::operations::dead_letters::letter::Letter;
-use crate::operations::dead_letters::pipelines::{KnownPipeline, KnownPipelines};
-use crate::operations::dead_letters::previewed::PreviewedLetters;
-use crate::operations::dead_letters::reader::LetterReader;
-use crate::operations::dead_letters::selection::ChosenLetters;
-use crate::operations::dead_letters::session::DlqSession;
-use crate::operations::redrive::{
+use jetsink_config::Partitioned;
+use jetsink_operations::arguments::parse_publish_subject;
+use jetsink_operations::dead_letters::cause::cause_of_error;
+use jetsink_operations::dead_letters::durables::CountsByDurable;
+use jetsink_operations::dead_letters::frequent::FrequentValues;
+use jetsink_operations::dead_letters::letter::Letter;
+use jetsink_operations::dead_letters::pipelines::{KnownPipeline, KnownPipelines};
+use jetsink_operations::dead_letters::previewed::PreviewedLetters;
+use jetsink_operations::dead_letters::reader::LetterReader;
+use jetsink_operations::dead_letters::selection::ChosenLetters;
+use jetsink_operations::dead_letters::session::DlqSession;
+use jetsink_operations::dead_letters::{DlqError, discard};
+use jetsink_operations::redrive::{
     self, DryRunCallback, Locking, PayloadEdit, Prediction, PublishOptions, RedriveRoute, Safety,
     SafetyCounts,
 };
+
+use super::backend::Backend;
+use super::pages::text::{PreviewText, Row, long};
+use super::params::{Filter, InputError, Params};
 
 /// Dead letters of one job. It bounds the memory for their sequences.
 pub(super) const MAX_LETTERS: u64 = 1_000_000;

@@ -4,20 +4,20 @@ use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use jetsink_config::{self as config, Environment, Loaded, Settings};
+use jetsink_nats::BindMode;
 use tokio::task::spawn_blocking;
 
 use super::reload::{self, ReloadError, Reloads};
 use super::signals::Listener;
-use crate::config::{self, Environment, Loaded, Settings};
-use crate::nats::BindMode;
 
 /// Where the configuration of a daemon comes from.
 #[derive(Clone, Debug)]
-pub(crate) struct ConfigSource {
+pub struct ConfigSource {
     /// `None`: the configuration was made from the command line.
-    pub(crate) file: Option<PathBuf>,
+    pub file: Option<PathBuf>,
     /// The command line has `--apply`.
-    pub(crate) applies: bool,
+    pub applies: bool,
 }
 
 impl ConfigSource {

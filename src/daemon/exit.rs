@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use crate::pipeline::PipelineError;
+use jetsink_pipeline::PipelineError;
 
 /// How the daemon ends, from the best to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -3,10 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_config::Loaded;
+use jetsink_pipeline::longest_stop;
 use parking_lot::Mutex;
-
-use crate::config::Loaded;
-use crate::pipeline::longest_stop;
 
 /// Clones share the state. The supervisor changes it.
 #[derive(Clone, Debug)]

@@ -2,6 +2,14 @@
 
 use std::sync::{Arc, Weak};
 
+use jetsink_admin::PipelineDescription;
+use jetsink_config::Settings;
+use jetsink_nats::{Connection, OwnPulls, PollGroups};
+use jetsink_operations::audit::find_lost_commits;
+use jetsink_operations::dead_letters::provision::create_letter_stream;
+use jetsink_pipeline::{Backfill, Pipeline};
+use jetsink_runner::Turns;
+use jetsink_telemetry::{Health, Metrics, Spans};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -9,14 +17,6 @@ use tokio::sync::watch;
 use super::describe_pipeline;
 use super::reload::ReloadError;
 use super::workload::Launch;
-use crate::admin::PipelineDescription;
-use crate::config::Settings;
-use crate::nats::{Connection, OwnPulls, PollGroups};
-use crate::operations::audit::find_lost_commits;
-use crate::operations::dead_letters::provision::create_letter_stream;
-use crate::pipeline::{Backfill, Pipeline};
-use crate::runner::Turns;
-use crate::telemetry::{Health, Metrics, Spans};
 
 /// What the admin listener shows of a pipeline.
 #[derive(Clone, Debug)]

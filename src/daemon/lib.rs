@@ -1,11 +1,11 @@
 //! The daemon: the process around a [`Pipeline`], a `directory` of them, or `partitions`.
 //!
 //! It sets up threads, logs, the admin listener and traces, and supervises the pipeline. Only this
-//! module knows signals, systemd and the exit codes of `jetsink run`.
+//! crate knows signals, systemd and the exit codes of `jetsink run`.
 //!
 //! | file | what it does |
 //! |---|---|
-//! | `mod.rs`, `process.rs`, `traces.rs` | start threads, logs, the admin listener and the export of traces |
+//! | `lib.rs`, `process.rs`, `traces.rs` | start threads, logs, the admin listener and the export of traces |
 //! | `preparation.rs` | runs the work that precedes the pipelines |
 //! | `supervisor.rs`, `in_effect.rs` | supervise a workload and apply its reloads; the settings that it has, and can go back to |
 //! | `workload.rs`, `launcher.rs` | what is supervised: one pipeline or all partitions; start a pipeline |
@@ -21,7 +21,7 @@
 //! The main thread serves signals and the admin listener, so both respond when a runner hangs.
 
 mod config_source;
-pub(crate) mod directory;
+pub mod directory;
 mod exit;
 mod in_effect;
 mod launcher;
@@ -47,31 +47,30 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_admin::{self as admin, Admin, AdminError, PipelineDescription};
+use jetsink_base::error::chain;
+use jetsink_config::{Loaded, Settings};
+use jetsink_nats::OwnPulls;
+use jetsink_pipeline::Backfill;
+use jetsink_telemetry::{Health, LoggingSettings, Metrics, Spans, TerminalView, logs, version};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
-pub(crate) use self::config_source::ConfigSource;
+pub use self::config_source::ConfigSource;
 use self::exit::Exit;
 use self::in_effect::InEffect;
 use self::launcher::{Launcher, Pings, Telemetry};
-pub(crate) use self::preparation::Preparation;
+pub use self::preparation::Preparation;
 use self::process::Runtimes;
-pub(crate) use self::process::worker_runtime;
+pub use self::process::worker_runtime;
 use self::reload::Reloads;
-pub(crate) use self::signals::survive_file_size_limit;
+pub use self::signals::survive_file_size_limit;
 use self::signals::{Listener, StopSignals};
 use self::supervisor::Supervisor;
 use self::workload::Launch;
-use crate::admin::PipelineDescription;
-use crate::admin::{self, Admin, AdminError};
-use crate::base::error::chain;
-use crate::config::{Loaded, Settings};
-use crate::nats::OwnPulls;
-use crate::pipeline::Backfill;
-use crate::telemetry::{Health, LoggingSettings, Metrics, Spans, TerminalView, VERSION, logs};
 
 /// How long the daemon waits for the last spans to be sent.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
@@ -89,7 +88,7 @@ pub fn run(file: PathBuf, loaded: Loaded) -> ExitCode {
 
 /// Runs the daemon until it is told to stop or its pipeline ends. Without a file SIGHUP changes
 /// nothing. A `view` takes the place of the log.
-pub(crate) fn run_pipeline(
+pub fn run_pipeline(
     source: &ConfigSource,
     loaded: Loaded,
     mut preparation: Preparation,
@@ -272,7 +271,7 @@ fn start_logs(
         None => logs::init(settings, left_out),
     };
     started.map_err(|error| cannot_start(&error))?;
-    info!(version = %*VERSION, "jetsink starts");
+    info!(version = %version(), "jetsink starts");
     Ok(Arc::new(metrics))
 }
 

@@ -3,10 +3,9 @@
 use std::fs::read_to_string;
 use std::path::Path;
 
+use jetsink_config::Settings;
+use jetsink_pipeline::memory::{Peak, in_mebibytes};
 use tracing::warn;
-
-use crate::config::Settings;
-use crate::pipeline::memory::{Peak, in_mebibytes};
 
 pub(super) fn warn_if_too_low<'a>(files: impl IntoIterator<Item = &'a Settings>) {
     let peak = Peak::of(files);

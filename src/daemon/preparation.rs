@@ -5,18 +5,17 @@
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use jetsink_nats::Connection;
+use jetsink_telemetry::Health;
 use tokio::runtime::Runtime;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
-
-use crate::nats::Connection;
-use crate::telemetry::Health;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The default has nothing to do.
 #[derive(Default)]
-pub(crate) struct Preparation {
+pub struct Preparation {
     work: Option<BoxFuture<'static, Option<Connection>>>,
     workers: Option<Runtime>,
 }
@@ -29,7 +28,7 @@ pub(super) struct Prepared {
 
 impl Preparation {
     /// Each wait of `work` must have a deadline, because the daemon counts as alive meanwhile.
-    pub(crate) fn new(work: impl Future<Output = Option<Connection>> + Send + 'static) -> Self {
+    pub fn new(work: impl Future<Output = Option<Connection>> + Send + 'static) -> Self {
         Self {
             work: Some(Box::pin(work)),
             workers: None,
@@ -37,7 +36,7 @@ impl Preparation {
     }
 
     /// Gives the daemon the threads on which the connection has been opened, since it ends with them.
-    pub(crate) fn on_workers(self, workers: Option<Runtime>) -> Self {
+    pub fn on_workers(self, workers: Option<Runtime>) -> Self {
         Self { workers, ..self }
     }
 

@@ -39,7 +39,7 @@ pub(super) fn control_runtime() -> std::io::Result<Runtime> {
 }
 
 /// See [`Runtimes::workers`].
-pub(crate) fn worker_runtime() -> std::io::Result<Runtime> {
+pub fn worker_runtime() -> std::io::Result<Runtime> {
     // The heaps of the new threads must not begin with huge pages.
     disable_huge_pages();
     Builder::new_multi_thread()

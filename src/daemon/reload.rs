@@ -3,18 +3,18 @@
 
 use std::sync::Arc;
 
+use jetsink_base::error::chain;
+use jetsink_config::{ConfigError, Loaded};
+use jetsink_diagnostics::{Lifetime, Warning};
+use jetsink_pipeline::{SetupError, SuccessorError, is_of_process};
+use jetsink_stages::GateError;
+use jetsink_telemetry::{Health, MetricsError, Reload};
 use tokio::sync::watch;
 use tokio::task::JoinError;
 use tracing::{error, info};
 
 use super::launcher::Telemetry;
 use super::partitions::NoNumber;
-use crate::base::error::chain;
-use crate::config::{ConfigError, Loaded};
-use crate::diagnostics::{Lifetime, Warning};
-use crate::pipeline::{SetupError, SuccessorError, is_of_process};
-use crate::stages::GateError;
-use crate::telemetry::{Health, MetricsError, Reload};
 
 /// Why a configuration cannot be put into effect.
 #[derive(Debug, thiserror::Error)]

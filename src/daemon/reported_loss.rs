@@ -4,15 +4,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::error::chain;
+use jetsink_config::Settings;
+use jetsink_jetstream::api::{ConsumerInfo, REPORTED_LOSS_KEY, StreamInfo};
+use jetsink_jetstream::watch::delivered_or_reported;
+use jetsink_nats::{Connection, ConsumerNotes, MetadataError, NatsError, apply_context};
+use jetsink_pipeline::Backfill;
 use tokio::time::timeout;
 use tracing::warn;
-
-use crate::base::error::chain;
-use crate::config::Settings;
-use crate::jetstream::api::{ConsumerInfo, REPORTED_LOSS_KEY, StreamInfo};
-use crate::jetstream::watch::delivered_or_reported;
-use crate::nats::{Connection, ConsumerNotes, MetadataError, NatsError, apply_context};
-use crate::pipeline::Backfill;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);

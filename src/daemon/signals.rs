@@ -14,7 +14,7 @@ const DUPLICATE_SIGNAL_WINDOW: Duration = Duration::from_millis(500);
 
 /// Catches SIGXFSZ, so that a write above the file-size limit fails instead of ending the process.
 /// Ignoring the signal would also affect the programs that jetsink starts.
-pub(crate) fn survive_file_size_limit() {
+pub fn survive_file_size_limit() {
     let _ends_process_otherwise = signal_hook::flag::register(SIGXFSZ, Arc::default());
 }
 

@@ -8,6 +8,11 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::error::chain;
+use jetsink_config::Loaded;
+use jetsink_diagnostics::NotReady;
+use jetsink_nats::OnGone;
+use jetsink_pipeline::{keys_needing_restart, longest_stop};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -20,11 +25,6 @@ use super::launcher::Telemetry;
 use super::reload::{ReloadError, Reporter, Request};
 use super::systemd;
 use super::workload::{Launch, Workload as _};
-use crate::base::error::chain;
-use crate::config::Loaded;
-use crate::diagnostics::NotReady;
-use crate::nats::OnGone;
-use crate::pipeline::{keys_needing_restart, longest_stop};
 
 /// What a pipeline gets beyond its longest stop, before the daemon goes on without it.
 pub(super) const STOP_MARGIN: Duration = Duration::from_secs(2);

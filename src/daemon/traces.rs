@@ -3,6 +3,11 @@
 
 use std::time::{Duration, SystemTime};
 
+use jetsink_base::backoff::Rng;
+use jetsink_base::clock::Timestamp;
+use jetsink_base::variable;
+use jetsink_sinks_web::transport::plain_client;
+use jetsink_telemetry::{Counter, EndedSpan, Metrics, SpanEnd, Spans};
 use opentelemetry::trace::{
     SpanContext, SpanId, SpanKind, Status, TraceFlags, TraceId, TraceState,
 };
@@ -14,12 +19,6 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
-
-use crate::base::backoff::Rng;
-use crate::base::clock::Timestamp;
-use crate::base::variable;
-use crate::sinks::plain_client;
-use crate::telemetry::{Counter, EndedSpan, Metrics, SpanEnd, Spans};
 
 /// The most spans in one request.
 const BATCH: usize = 512;

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use jetsink_config::Settings;
+use jetsink_pipeline::{Pipeline, State};
+
 use super::exit::Exit;
 use super::launcher::Telemetry;
 use super::reload::ReloadError;
-use crate::config::Settings;
-use crate::pipeline::{Pipeline, State};
 
 /// Starts one workload after another, with the same telemetry.
 pub(super) trait Launch: Send + Sync {

@@ -5,7 +5,6 @@
 //! source stream keeps the message anyway, or the operator allows the loss. Otherwise the letter takes more messages. Headers of
 //! the original never become headers of the letter, since every `Nats-*` header is a command to the server.
 
-#[cfg(any(test, feature = "testing"))]
 mod chain;
 mod message_id;
 mod original;
@@ -20,21 +19,19 @@ use std::borrow::Cow;
 use std::fmt;
 
 use bytes::Bytes;
+use jetsink_base::clock::Timestamp;
+use jetsink_delivery::Rejection;
+use jetsink_message::envelope::{Envelope, TRACEPARENT, TraceParent};
 
-#[cfg(any(test, feature = "testing"))]
+use self::record::Record;
 pub use chain::chain;
 pub use message_id::{PartNumber, message_id};
 pub use read::{
     Form, ParseError, PartId, Recovered, Summary, carries_the_same, parse, part, summarise,
 };
-pub(crate) use read::{is_newer, part_number};
+pub use read::{is_newer, part_number};
 pub use settings::{Format, RecordSettings, Redaction, SubjectToken};
 pub use subject::LetterSubject;
-
-use self::record::Record;
-use crate::base::clock::Timestamp;
-use crate::delivery::Rejection;
-use crate::message::envelope::{Envelope, TRACEPARENT, TraceParent};
 
 /// The `schema` of the record.
 pub const SCHEMA: &str = "jetsink.dead_letter.v1";
@@ -79,13 +76,13 @@ pub struct Letter<'a> {
 
 /// What the pipeline knows about a rejected message besides its [`Letter`].
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Circumstances {
+pub struct Circumstances {
     /// A transform hides values in the body.
-    pub(crate) is_masked: bool,
+    pub is_masked: bool,
     /// A write of the message has failed with an unclear error, so the destination may have it.
-    pub(crate) had_unclear_try: bool,
+    pub had_unclear_try: bool,
     /// In the sink, the message can replace a newer value.
-    pub(crate) last_write_wins: bool,
+    pub last_write_wins: bool,
 }
 
 /// What decides how much of the original a dead letter contains.
@@ -114,14 +111,13 @@ pub struct TooLarge {
     /// The smallest `max_payload` with which the dead letter fits.
     pub needed: usize,
     /// The `max_payload` that applies now.
-    pub max_payload: usize,
+    pub(crate) max_payload: usize,
 }
 
 /// Renders the dead letter of a message without encryption or other circumstances.
 ///
 /// # Errors
 /// No permitted form fits.
-#[cfg(feature = "testing")]
 pub fn render(
     letter: &Letter<'_>,
     settings: &RecordSettings,
@@ -135,7 +131,7 @@ pub fn render(
 ///
 /// If a rule of encryption covers the message, `sealed` is its encrypted body, which is empty if it has
 /// none. The letter then has nothing else that comes from the body.
-pub(crate) fn render_with(
+pub fn render_with(
     letter: &Letter<'_>,
     sealed: Option<&Bytes>,
     circumstances: Circumstances,

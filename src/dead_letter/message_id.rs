@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use crate::message::envelope::Identity;
+use jetsink_message::envelope::Identity;
 
 /// Usual length of an id: two names of about twenty bytes, a sequence and a time.
 const USUAL_LENGTH: usize = 112;
@@ -61,8 +61,9 @@ pub(super) fn push_escaped(id: &mut String, name: &str) {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_base::clock::Timestamp;
+
     use super::*;
-    use crate::base::clock::Timestamp;
 
     #[test]
     fn an_id_tells_stream_durable_message_and_part() {

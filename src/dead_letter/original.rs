@@ -7,6 +7,7 @@ use std::borrow::Cow;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use jetsink_message::envelope::Headers;
 use serde_json::value::RawValue;
 
 use super::record::Record;
@@ -14,7 +15,6 @@ use super::{
     HAD_UNCLEAR_TRY, LAST_WRITE_WINS, NEXT_SHA256, Part, PartNumber, SEALED_PART, common_headers,
     text,
 };
-use crate::message::envelope::Headers;
 
 /// The dead letter in one message: `Jetsink-Original-Headers` holds the original's header block in base64.
 pub(super) fn whole(record: &Record<'_>) -> Vec<Part> {

@@ -8,6 +8,8 @@ use std::str::FromStr;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::{Bytes, BytesMut};
+use jetsink_base::clock::Timestamp;
+use jetsink_message::envelope::Headers;
 use serde::de::{Deserializer, IgnoredAny};
 use serde::{Deserialize, Serialize, Serializer};
 use serde_json::value::RawValue;
@@ -18,8 +20,6 @@ use super::{
     HAD_UNCLEAR_TRY, LAST_WRITE_WINS, MAX_PARTS, NEXT_SHA256, NOT_INCLUDED, Part, SCHEMA,
     SEALED_PART, SEALED_SCHEMA,
 };
-use crate::base::clock::Timestamp;
-use crate::message::envelope::Headers;
 
 /// What the schemas of all versions begin with.
 const SCHEMA_PREFIX: &str = "jetsink.dead_letter.";
@@ -75,7 +75,7 @@ pub struct Summary {
     pub error_type: Option<String>,
     /// The reason in words.
     pub error: Option<String>,
-    /// Where in the original the cause is: the text of a [`Position`](crate::base::position::Position).
+    /// Where in the original the cause is: the text of a [`Position`](jetsink_base::position::Position).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error_position: Option<String>,
     /// When jetsink rejected the original.
@@ -209,7 +209,7 @@ impl PartId {
 }
 
 /// Whether a stored message is a dead letter in a later version of the format.
-pub(crate) fn is_newer(headers: &Headers, body: &[u8]) -> bool {
+pub fn is_newer(headers: &Headers, body: &[u8]) -> bool {
     #[derive(Deserialize)]
     struct Versioned {
         schema: String,
@@ -232,7 +232,7 @@ fn is_json(headers: &Headers) -> bool {
 }
 
 /// Which part of its dead letter a stored message is, from 1. `None` where it is not a part.
-pub(crate) fn part_number(headers: &Headers) -> Option<usize> {
+pub fn part_number(headers: &Headers) -> Option<usize> {
     let header = text(headers, "Jetsink-Part")?;
     let position = header.strip_prefix(SEALED_PART).unwrap_or(&header);
     let (number, of) = position.split_once('/')?;

@@ -5,6 +5,11 @@ use base64::Engine as _;
 use base64::display::Base64Display;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use jetsink_base::position::Position;
+use jetsink_base::reason::ReasonCode;
+use jetsink_base::text::sha256_hex;
+use jetsink_delivery::Rejection;
+use jetsink_message::envelope::{Body, Headers};
 use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value, json};
@@ -13,11 +18,6 @@ use super::{
     Letter, NOT_INCLUDED, Part, PartNumber, RecordSettings, SCHEMA, SEALED_SCHEMA, common_headers,
     text,
 };
-use crate::base::position::Position;
-use crate::base::reason::ReasonCode;
-use crate::base::text::sha256_hex;
-use crate::delivery::Rejection;
-use crate::message::envelope::{Body, Headers};
 
 /// Why a piece of the original is missing: it does not fit.
 const TOO_LARGE: &str = "exceeds_max_payload";

@@ -4,9 +4,9 @@
 //! original. What the checks have read from a header (priority, labels, message id) stays in its own field.
 
 use bytes::Bytes;
+use jetsink_message::envelope::Headers;
 
 use super::settings::Redaction;
-use crate::message::envelope::Headers;
 
 /// The mark that replaces a secret value.
 pub(crate) const REDACTED: &str = "[redacted by jetsink]";
@@ -40,7 +40,7 @@ impl Redaction {
     }
 
     /// The configured names that occur in well-formed headers.
-    pub(crate) fn names_in(&self, headers: &Headers) -> Vec<&str> {
+    pub fn names_in(&self, headers: &Headers) -> Vec<&str> {
         let occurs = |name: &&str| headers.all_ignoring_case(name).next().is_some();
         let names = self.names.iter().map(String::as_str);
         names.filter(occurs).collect()
@@ -52,7 +52,7 @@ impl Redaction {
     /// secret. The value ends with the line and the lines after it that begin with white space. Everything else stays, byte by
     /// byte.
     #[must_use]
-    pub fn of_block(&self, block: &[u8]) -> (Vec<u8>, Vec<&str>) {
+    pub(crate) fn of_block(&self, block: &[u8]) -> (Vec<u8>, Vec<&str>) {
         let mut kept = Vec::with_capacity(block.len());
         let mut found: Vec<&str> = Vec::new();
         let mut in_value = false;

@@ -2,12 +2,11 @@
 
 use std::borrow::Cow;
 
+use jetsink_base::secret::names_credential;
+use jetsink_base::value::Checks;
+use jetsink_message::envelope::Headers;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use crate::base::secret::names_credential;
-use crate::base::value::Checks;
-use crate::message::envelope::Headers;
 
 /// The form of a dead letter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -94,7 +93,7 @@ impl RecordSettings {
 
     /// Makes `redact_headers` the list in effect: adds the credentials and the headers that are
     /// `hidden` from the sink, and removes those in `keep_headers`.
-    pub(crate) fn resolve_redaction(&mut self, hidden: &[&str], signature_header: &str) {
+    pub fn resolve_redaction(&mut self, hidden: &[&str], signature_header: &str) {
         let kept = Redaction::new(&self.keep_headers);
         let listed = self.redact_headers.names.iter().map(String::as_str);
         let names = CREDENTIAL_HEADERS.into_iter().chain(listed);
@@ -111,7 +110,7 @@ impl RecordSettings {
 
     /// These settings for one message. Where a redrive can read the original, its letter also hides
     /// the signature and all that looks like a credential. A letter that is the only copy needs those.
-    pub(crate) fn for_message(&self, headers: &Headers, keeps_settled: bool) -> Cow<'_, Self> {
+    pub fn for_message(&self, headers: &Headers, keeps_settled: bool) -> Cow<'_, Self> {
         let mut settings = Cow::Borrowed(self);
         if !keeps_settled && self.include_payload {
             return settings;
@@ -168,7 +167,7 @@ impl Redaction {
 
     /// The usual headers that give access, and the header of signatures.
     #[must_use]
-    pub fn usual(signature_header: &str) -> Self {
+    pub(crate) fn usual(signature_header: &str) -> Self {
         Self::new(CREDENTIAL_HEADERS.into_iter().chain([signature_header]))
     }
 

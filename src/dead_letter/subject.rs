@@ -1,10 +1,11 @@
 //! The subject of a dead letter: `dead_letter.subject` and the tokens of `dead_letter.subject_tokens`.
 
+use jetsink_base::reason::{ReasonCode, Stage};
+use jetsink_base::subject::{SubjectError, SubjectPattern};
+use jetsink_delivery::Rejection;
+
 use super::message_id::push_escaped;
 use super::settings::SubjectToken;
-use crate::base::reason::{ReasonCode, Stage};
-use crate::base::subject::{SubjectError, SubjectPattern};
-use crate::delivery::Rejection;
 
 /// The reasons that only a transform or encryption gives.
 const TRANSFORM_REASONS: [ReasonCode; 4] = [
@@ -40,7 +41,7 @@ impl LetterSubject {
     /// Says whether a transform can reject messages. Without one, a stream need not capture the
     /// subjects of its stage and reasons.
     #[must_use]
-    pub(crate) fn with_transform(self, has_transform: bool) -> Self {
+    pub fn with_transform(self, has_transform: bool) -> Self {
         Self {
             has_transform,
             ..self
@@ -101,8 +102,9 @@ impl LetterSubject {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_base::reason::ErrorType;
+
     use super::*;
-    use crate::base::reason::ErrorType;
 
     #[test]
     fn facts_become_tokens_in_the_order_of_the_setting() {

@@ -7,15 +7,15 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use jetsink_base::reason::{ErrorType, ReasonCode, Stage};
+use jetsink_base::text::sha256_hex;
+use jetsink_message::envelope::{Body, Headers, Metadata, SharedMetadata, SourceNames};
 use proptest::prelude::{Just, Strategy, any, prop, prop_assert, prop_assert_eq, proptest};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::redact::REDACTED;
 use super::*;
-use crate::base::reason::{ErrorType, ReasonCode, Stage};
-use crate::base::text::sha256_hex;
-use crate::message::envelope::{Body, Headers, Metadata, SharedMetadata, SourceNames};
 
 const KEEPS: SizeBudget = SizeBudget {
     max_payload: 1 << 20,

@@ -3,10 +3,11 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_message::envelope::Identity;
+
 use super::history::StreamHistory;
 use super::ports::{BoxFuture, OlderStream};
-use crate::base::clock::Timestamp;
-use crate::message::envelope::Identity;
 
 /// What a sink knows of the messages that it has stored, and what it must learn to tell them apart.
 pub trait Memory: Send + Sync {

@@ -4,6 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use jetsink_disposition::backpressure::Pacing;
+use jetsink_disposition::{Destination, Fault, Refusal};
+use jetsink_message::envelope::{Envelope, Headers, Identity};
+use jetsink_message::record::{Content, Record};
 use tokio::time::timeout;
 
 use super::batch::{BatchOrder, FaultContext, Origin, Slot, WriteBatch, WriteReport};
@@ -14,10 +18,6 @@ use super::received::Received;
 use super::rejected::{Rejected, Rejection};
 use super::settlement::{Handle, Settlement, SettlementKind};
 use super::turn::Turn;
-use crate::disposition::backpressure::Pacing;
-use crate::disposition::{Destination, Fault, Refusal};
-use crate::message::envelope::{Envelope, Headers, Identity};
-use crate::message::record::{Content, Record};
 
 /// A delivery that passed the gate and can be written.
 #[derive(Debug)]
@@ -88,7 +88,7 @@ impl Admitted {
     }
 
     /// The bytes that transform and encryption have made, which are in memory beside the original.
-    pub(crate) fn added_bytes(&self) -> usize {
+    pub fn added_bytes(&self) -> usize {
         let Some(original) = &self.original else {
             return 0;
         };
@@ -98,7 +98,7 @@ impl Admitted {
     }
 
     /// How many Protobuf fields the transform has left out.
-    pub(crate) fn unknown_fields(&self) -> usize {
+    pub fn unknown_fields(&self) -> usize {
         self.original
             .as_ref()
             .map_or(0, |content| content.unknown_fields)
@@ -106,7 +106,7 @@ impl Admitted {
 
     /// Encrypts a record in plain text that a reload has brought under a rule since it was
     /// admitted.
-    pub(crate) fn encrypt(mut self, gate: &dyn Gate) -> Result<Self, Box<Rejected>> {
+    pub fn encrypt(mut self, gate: &dyn Gate) -> Result<Self, Box<Rejected>> {
         if self.record.is_encrypted() {
             return Ok(self);
         }
@@ -124,34 +124,34 @@ impl Admitted {
 
     /// Claims the record's [key](Sink::order_key) until the record is stored, dead-lettered or
     /// given back. Returns an observer of the claim.
-    pub(crate) fn claim_key(&mut self, key: u64) -> WeakKeyClaim {
+    pub fn claim_key(&mut self, key: u64) -> WeakKeyClaim {
         self.key_claim
             .get_or_insert_with(|| KeyClaim::new(key))
             .downgrade()
     }
 
     /// Ends the [claim](Self::claim_key), so that newer records of the key can pass.
-    pub(crate) fn release_key(&mut self) {
+    pub fn release_key(&mut self) {
         self.key_claim = None;
     }
 
     /// A guard that prolongs the [claim](Self::claim_key) beyond the life of the record.
-    pub(crate) fn claim_guard(&self) -> Option<KeyClaim> {
+    pub fn claim_guard(&self) -> Option<KeyClaim> {
         self.key_claim.clone()
     }
 
     /// Returns the hash of the key that the record has [claimed](Self::claim_key), if any.
-    pub(crate) fn claimed_key(&self) -> Option<u64> {
+    pub fn claimed_key(&self) -> Option<u64> {
         self.key_claim.as_ref().map(KeyClaim::key_hash)
     }
 
     /// Notes that a write of an earlier delivery has failed with an unclear error.
-    pub(crate) const fn note_unclear_try(&mut self) {
+    pub const fn note_unclear_try(&mut self) {
         self.had_unclear_try = true;
     }
 
     /// Where the last failed write sent the record.
-    pub(crate) fn destination(&self) -> Destination {
+    pub fn destination(&self) -> Destination {
         self.last_failure
             .as_ref()
             .map(|failure| failure.0)
@@ -159,14 +159,14 @@ impl Admitted {
     }
 
     /// Whether no other record had a part in the last failure.
-    pub(crate) fn failed_individually(&self) -> bool {
+    pub fn failed_individually(&self) -> bool {
         self.last_failure
             .as_ref()
             .is_some_and(|failure| failure.1.is_individual)
     }
 
     /// Where the failure of the last write came from.
-    pub(crate) fn failure_origin(&self) -> Origin {
+    pub fn failure_origin(&self) -> Origin {
         self.last_failure
             .as_ref()
             .map(|failure| failure.1.origin)
@@ -178,7 +178,7 @@ impl Admitted {
     ///
     /// # Errors
     /// Returns the record if its last write had another response.
-    pub(crate) fn accept_absence(self) -> Result<Committed, Box<Self>> {
+    pub fn accept_absence(self) -> Result<Committed, Box<Self>> {
         if matches!(self.failure_origin(), Origin::Absent(_)) {
             Ok(Committed::remembered(self.handle))
         } else {
@@ -188,7 +188,7 @@ impl Admitted {
 
     /// Asks the sink whether it has the record although its writes failed: the response to one of
     /// them can have been lost.
-    pub(crate) async fn recall(self, sink: &dyn Sink, deadline: Duration) -> LookupResult {
+    pub async fn recall(self, sink: &dyn Sink, deadline: Duration) -> LookupResult {
         match timeout(deadline, sink.memory().remembers(self.handle.identity)).await {
             Ok(Some(true)) => LookupResult::Stored(Committed::remembered(self.handle)),
             Ok(Some(false)) => LookupResult::Absent(self),
@@ -226,7 +226,7 @@ impl Admitted {
 
 /// What the sink says about a record whose writes failed.
 #[derive(Debug)]
-pub(crate) enum LookupResult {
+pub enum LookupResult {
     Stored(Committed),
     Absent(Admitted),
     NoResponse(Admitted),
@@ -256,12 +256,12 @@ impl Committed {
     }
 
     /// Where the write stored the record, unless the message was delivered before.
-    pub(crate) fn first_delivery_destination(&self) -> Option<Destination> {
+    pub fn first_delivery_destination(&self) -> Option<Destination> {
         self.is_first_delivery.then_some(self.destination)
     }
 
     /// Where the write stored the record.
-    pub(crate) const fn destination(&self) -> Destination {
+    pub const fn destination(&self) -> Destination {
         self.destination
     }
 
@@ -365,7 +365,6 @@ impl WriteOutcome {
 /// The sink awaits `turn` before it stores anything. So it can encode a batch while an earlier one
 /// is synced. `deadline` is for each request of the sink, or for the whole write if the sink sets
 /// no deadlines itself. If it passes, the result is unknown, and the records are written again.
-#[cfg(feature = "testing")]
 pub async fn write(
     records: Vec<Admitted>,
     sink: &dyn Sink,
@@ -383,7 +382,7 @@ pub async fn write(
 /// Writes the records under the limits of `pacing`, until the future `end` aborts the write with a
 /// fault for all records. Also returns the records whose requests outlast the write, if `pacing`
 /// allows that.
-pub(crate) async fn write_paced(
+pub async fn write_paced(
     records: Vec<Admitted>,
     sink: &dyn Sink,
     turn: Turn,

@@ -19,7 +19,7 @@ pub enum BacklogStrategy {
 
 impl BacklogStrategy {
     /// The default of `delivery.batch_size` where the strategy applies.
-    pub(crate) const fn default_ceiling(self) -> Option<u64> {
+    pub const fn default_ceiling(self) -> Option<u64> {
         match self {
             Self::Ordinary => None,
             Self::LargeBatches => Some(10_000),

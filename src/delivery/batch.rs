@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use jetsink_disposition::backpressure::{DeferReason, Pacing};
+use jetsink_disposition::{Destination, Fault, Quote, Refusal};
+use jetsink_message::record::Record;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::admitted::Admitted;
 use super::in_flight::{InFlight, LateResult};
-use crate::disposition::backpressure::{DeferReason, Pacing};
-use crate::disposition::{Destination, Fault, Quote, Refusal};
-use crate::message::record::Record;
 
 /// The records of one write. A sink can read them, but cannot settle the messages.
 #[derive(Debug)]
@@ -46,7 +46,7 @@ impl WriteBatch {
     }
 
     /// The conditions for the requests of this write.
-    pub(crate) fn pacing(&self) -> &Pacing {
+    pub fn pacing(&self) -> &Pacing {
         &self.pacing
     }
 
@@ -64,7 +64,7 @@ impl WriteBatch {
     }
 
     /// Whether the runner keeps the order of each [key](super::Sink::order_key) across writes.
-    pub(crate) fn keeps_key_order(&self) -> bool {
+    pub fn keeps_key_order(&self) -> bool {
         self.pacing.isolation.keeps_key_order
     }
 
@@ -74,14 +74,13 @@ impl WriteBatch {
     }
 
     /// The envelopes of the records, in order.
-    #[cfg(feature = "testing")]
-    pub fn envelopes(&self) -> impl ExactSizeIterator<Item = &crate::message::envelope::Envelope> {
+    pub fn envelopes(&self) -> impl ExactSizeIterator<Item = &jetsink_message::envelope::Envelope> {
         self.records().map(Record::envelope)
     }
 
     /// How many records there are.
     #[must_use]
-    pub(crate) const fn len(&self) -> usize {
+    pub const fn len(&self) -> usize {
         self.records.len()
     }
 
@@ -106,16 +105,16 @@ impl Slot {
 
 /// What a sink knows about a failure besides its fault.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct FaultContext {
+pub struct FaultContext {
     /// The failure is of this record alone, and not one that it shares with others of its batch.
-    pub(crate) is_individual: bool,
-    pub(crate) quote: Option<Quote>,
-    pub(crate) origin: Origin,
+    pub is_individual: bool,
+    pub quote: Option<Quote>,
+    pub origin: Origin,
 }
 
 /// Where a failure comes from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Origin {
+pub enum Origin {
     /// The destination, or the lack of its response.
     #[default]
     Response,
@@ -134,7 +133,7 @@ pub(crate) enum Origin {
 
 /// What a newer message of its key means for a delete that is not done yet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum NewerWrites {
+pub enum NewerWrites {
     /// It replaces the whole document, as PUT does, so the delete is needless.
     Replace,
     /// It can keep parts of the old document, so it waits for the delete.
@@ -196,7 +195,6 @@ impl WriteReport {
 
     /// Record `index` failed, and the other records of the batch had no part in that: it had its
     /// own request or its own result. `quote`: how the destination explains it.
-    #[cfg(feature = "testing")]
     pub fn fail_individually(&mut self, index: usize, fault: Fault, quote: Option<Quote>) {
         self.set(
             index,
@@ -224,27 +222,27 @@ impl WriteReport {
     }
 
     /// What [`set_destination`](Self::set_destination) has said about record `index`.
-    pub(crate) fn destination(&self, index: usize) -> Destination {
+    pub fn destination(&self, index: usize) -> Destination {
         self.destinations.get(index).copied().unwrap_or_default()
     }
 
     /// Whether the sink has reported that record `index` is not stored.
-    pub(crate) fn has_failed(&self, index: usize) -> bool {
+    pub fn has_failed(&self, index: usize) -> bool {
         matches!(self.slots.get(index), Some(Some(Slot::Failed(_))))
     }
 
     /// As [`refuse`](Self::refuse), for a record that cannot be encoded.
-    pub(crate) fn refuse_unsent(&mut self, index: usize, refusal: Refusal) {
+    pub fn refuse_unsent(&mut self, index: usize, refusal: Refusal) {
         self.fail_in(index, Fault::Refused(refusal), Origin::Encoding.into());
     }
 
     /// Record `index` is not stored.
-    pub(crate) fn fail_in(&mut self, index: usize, fault: Fault, context: FaultContext) {
+    pub fn fail_in(&mut self, index: usize, fault: Fault, context: FaultContext) {
         self.set(index, Slot::failed(fault, context));
     }
 
     /// The result of record `index` will be that of this task.
-    pub(crate) fn leave_in_flight(
+    pub fn leave_in_flight(
         &mut self,
         indexes: &[usize],
         request: AbortOnDropHandle<Vec<LateResult>>,

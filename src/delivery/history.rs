@@ -1,8 +1,9 @@
 //! The port by which a sink learns whether its stream has lost messages and reused their sequences.
 
+use jetsink_base::clock::Timestamp;
+use jetsink_message::envelope::{Headers, Identity};
+
 use super::ports::BoxFuture;
-use crate::base::clock::Timestamp;
-use crate::message::envelope::{Headers, Identity};
 
 /// Reads what a stream has now.
 pub trait StreamHistory: Send + Sync {

@@ -8,11 +8,11 @@ use std::sync::{Arc, Weak};
 
 /// A message's claim on a [key](super::Sink::order_key). It ends when its last clone is dropped.
 #[derive(Clone, Debug)]
-pub(crate) struct KeyClaim(Arc<ClaimState>);
+pub struct KeyClaim(Arc<ClaimState>);
 
 /// Observes whether a [`KeyClaim`] still exists, without prolonging it.
 #[derive(Debug)]
-pub(crate) struct WeakKeyClaim(Weak<ClaimState>);
+pub struct WeakKeyClaim(Weak<ClaimState>);
 
 #[derive(Debug)]
 struct ClaimState {
@@ -29,7 +29,7 @@ impl KeyClaim {
         }))
     }
 
-    pub(crate) fn key_hash(&self) -> u64 {
+    pub fn key_hash(&self) -> u64 {
         self.0.key_hash
     }
 
@@ -43,12 +43,12 @@ impl KeyClaim {
 }
 
 impl WeakKeyClaim {
-    pub(crate) fn is_alive(&self) -> bool {
+    pub fn is_alive(&self) -> bool {
         self.0.strong_count() > 0
     }
 
     /// Whether the claim exists, and its message is not stored.
-    pub(crate) fn is_unstored(&self) -> bool {
+    pub fn is_unstored(&self) -> bool {
         let state = self.0.upgrade();
         state.is_some_and(|state| !state.is_stored.load(Ordering::Relaxed))
     }

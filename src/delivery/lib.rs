@@ -35,34 +35,31 @@ mod skipped;
 mod stop_note;
 mod turn;
 
-#[cfg(feature = "testing")]
 pub use admitted::write;
-pub(crate) use admitted::{LookupResult, write_paced};
-pub(crate) use batch::{FaultContext, NewerWrites, Origin};
-pub(crate) use in_flight::{InFlight, LateResult};
-pub(crate) use key_claim::{KeyClaim, WeakKeyClaim};
+pub use admitted::{LookupResult, write_paced};
+pub use batch::{FaultContext, NewerWrites, Origin};
+pub use in_flight::{InFlight, LateResult};
+pub use key_claim::{KeyClaim, WeakKeyClaim};
 pub use ports::{Effect, Gate, Judgement, Verdict};
 pub use rejected::Rejection;
-pub(crate) use skipped::SkipProof;
+pub use skipped::SkipProof;
 
-internal! {
-    use {
-        abilities::{Memory, Rehearsal},
-        admitted::{Admitted, CommitProof, Committed, WriteOutcome},
-        backlog::BacklogStrategy,
-        batch::{BatchOrder, WriteBatch, WriteReport},
-        history::{StreamHistory, StreamUnavailable},
-        notices::{SinkNotice, SinkNotices},
-        ports::{
-            Acker, BoxFuture, Budget, Confirm, ConsumerFacts, ConsumerWatch, DeadLetterError,
-            DeadLetterPublisher, Guarantee, OlderStream, Presence, PublishReceipt, Settled, Sink,
-            SinkLimits, SinkProfile, Source, SourceError, StreamAge, StreamEnd,
-        },
-        received::{Marker, Recalled, Received, Screened},
-        rejected::{DeadLetterProof, DeadLettered, Rejected},
-        settlement::{Lease, Settlement, SettlementKind},
-        skipped::Skipped,
-        turn::{Order, Turn, TurnOver, TurnQueue},
-    };
-}
-pub(crate) use stop_note::{StopNote, StopNotes};
+pub use stop_note::{StopNote, StopNotes};
+pub use {
+    abilities::{Memory, Rehearsal},
+    admitted::{Admitted, CommitProof, Committed, WriteOutcome},
+    backlog::BacklogStrategy,
+    batch::{BatchOrder, WriteBatch, WriteReport},
+    history::{StreamHistory, StreamUnavailable},
+    notices::{SinkNotice, SinkNotices},
+    ports::{
+        Acker, BoxFuture, Budget, Confirm, ConsumerFacts, ConsumerWatch, DeadLetterError,
+        DeadLetterPublisher, Guarantee, OlderStream, Presence, PublishReceipt, Settled, Sink,
+        SinkLimits, SinkProfile, Source, SourceError, StreamAge, StreamEnd,
+    },
+    received::{Marker, Recalled, Received, Screened},
+    rejected::{DeadLetterProof, DeadLettered, Rejected},
+    settlement::{Lease, Settlement, SettlementKind},
+    skipped::Skipped,
+    turn::{Order, Turn, TurnOver, TurnQueue},
+};

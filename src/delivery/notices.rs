@@ -16,10 +16,6 @@ pub enum SinkNotice {
     },
     /// The sink reported first deliveries as stored only because it remembers them, and it cannot
     /// see whether the destination still has them.
-    #[cfg_attr(
-        not(feature = "kafka"),
-        allow(dead_code, reason = "only that sink has a journal")
-    )]
     SkippedFirstDeliveries {
         /// The stream sequence of the first of them.
         sequence: u64,

@@ -6,6 +6,12 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::activity::QUIET_POLL_INTERVAL;
+use jetsink_base::clock::Timestamp;
+use jetsink_disposition::{Fault, LeftBehind};
+use jetsink_message::envelope::{Envelope, Identity, Incarnation, SharedMetadata};
+use jetsink_message::record::{Content, Record};
+
 use super::abilities::{Memory, NoMemory, Rehearsal};
 use super::batch::{WriteBatch, WriteReport};
 use super::notices::SinkNotice;
@@ -13,11 +19,6 @@ use super::received::Received;
 use super::rejected::Rejection;
 use super::settlement::{Lease, Settlement};
 use super::turn::Turn;
-use crate::base::activity::QUIET_POLL_INTERVAL;
-use crate::base::clock::Timestamp;
-use crate::disposition::{Fault, LeftBehind};
-use crate::message::envelope::{Envelope, Identity, Incarnation, SharedMetadata};
-use crate::message::record::{Content, Record};
 
 /// A boxed future. It costs one allocation for each batch, not for each message.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;

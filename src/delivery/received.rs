@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use jetsink_message::envelope::{Envelope, Identity, Incarnation};
+use jetsink_message::record::Record;
 
 use super::admitted::{Admitted, Committed};
 use super::ports::{Effect, Gate, Sink, Verdict};
 use super::rejected::{Rejected, Rejection};
 use super::settlement::{Handle, Lease, Settlement, SettlementKind};
 use super::skipped::Skipped;
-use crate::message::envelope::{Envelope, Identity, Incarnation};
-use crate::message::record::Record;
 
 /// A delivery that has not been checked yet.
 #[derive(Debug)]
@@ -27,9 +27,9 @@ pub struct Received {
 }
 
 impl Received {
-    /// Only a source makes deliveries: `nats/pulls/arrivals.rs`, `nats/streams/replay.rs` and the
-    /// test model (`tests/tidy/` lists the callers).
-    pub(crate) fn new(envelope: Envelope, reply: Bytes, incarnation: Incarnation) -> Self {
+    /// Only a source makes deliveries: `nats/pulls/arrivals.rs` and `nats/streams/replay.rs`.
+    /// `tests/tidy/` fails on any other caller in `src/`.
+    pub fn new(envelope: Envelope, reply: Bytes, incarnation: Incarnation) -> Self {
         let identity = envelope.identity();
         Self {
             record: Box::new(Record::new(envelope)),
@@ -46,7 +46,7 @@ impl Received {
     /// A message that can only be dead-lettered: no client can receive it, the server has given up
     /// on it, or it is too large for a pull. `reply` can be empty if it could not be rebuilt; then
     /// the message cannot be settled. `tests/tidy/` lists the callers.
-    pub(crate) fn doomed(
+    pub fn doomed(
         envelope: Envelope,
         reply: Bytes,
         incarnation: Incarnation,
@@ -71,12 +71,12 @@ impl Received {
     }
 
     /// The deliveries that count towards `delivery.crash_limit`, this one included.
-    pub(crate) fn counted_deliveries(&self) -> u64 {
+    pub fn counted_deliveries(&self) -> u64 {
         let deliveries = self.envelope().delivery_count;
         deliveries.saturating_sub(self.excused_deliveries).max(1)
     }
 
-    pub(crate) const fn excuse(&mut self, deliveries: u64) {
+    pub const fn excuse(&mut self, deliveries: u64) {
         self.excused_deliveries = deliveries;
     }
 

@@ -1,16 +1,17 @@
 //! A delivery that must not be written, and the proof that its dead letter is stored.
 
+use jetsink_base::clock::Timestamp;
+use jetsink_base::position::Position;
+use jetsink_base::reason::{ErrorType, ReasonCode, Stage};
+use jetsink_disposition::{Quote, Refusal};
+use jetsink_message::envelope::{Envelope, Identity};
+use jetsink_message::record::Record;
+
 use super::admitted::Admitted;
 use super::key_claim::{KeyClaim, WeakKeyClaim};
 use super::ports::{DeadLetterError, DeadLetterPublisher, Effect, Gate, PublishReceipt, Verdict};
 use super::received::Received;
 use super::settlement::{Handle, Settlement, SettlementKind};
-use crate::base::clock::Timestamp;
-use crate::base::position::Position;
-use crate::base::reason::{ErrorType, ReasonCode, Stage};
-use crate::disposition::{Quote, Refusal};
-use crate::message::envelope::{Envelope, Identity};
-use crate::message::record::Record;
 
 /// Why a message was rejected, as its dead letter says it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,19 +26,19 @@ pub struct Rejection {
     /// letter.
     pub detail: String,
     /// How the destination explains it. Only a dead letter that carries the payload shows this.
-    pub(crate) quote: Option<Quote>,
+    pub quote: Option<Quote>,
     /// Where in the message the cause is, if a stage knows that.
-    pub(crate) position: Option<Position>,
+    pub position: Option<Position>,
 }
 
 impl Rejection {
-    pub(crate) fn at(mut self: Box<Self>, position: impl Into<Option<Position>>) -> Box<Self> {
+    pub fn at(mut self: Box<Self>, position: impl Into<Option<Position>>) -> Box<Self> {
         self.position = position.into();
         self
     }
 
     /// The rejection of a record that the sink refuses.
-    pub(crate) fn of_refusal(Refusal { reason, detail }: Refusal) -> Self {
+    pub fn of_refusal(Refusal { reason, detail }: Refusal) -> Self {
         let error_type = if reason == ReasonCode::PayloadNotJson {
             ErrorType::Serialization
         } else {
@@ -84,34 +85,34 @@ impl Rejected {
     }
 
     /// As [`Admitted::claim_key`].
-    pub(crate) fn claim_key(&mut self, key: u64) -> WeakKeyClaim {
+    pub fn claim_key(&mut self, key: u64) -> WeakKeyClaim {
         self.key_claim
             .get_or_insert_with(|| KeyClaim::new(key))
             .downgrade()
     }
 
-    pub(crate) fn claimed_key(&self) -> Option<u64> {
+    pub fn claimed_key(&self) -> Option<u64> {
         self.key_claim.as_ref().map(KeyClaim::key_hash)
     }
 
     /// Lets newer records of the key pass, although the message has no dead letter yet.
-    pub(crate) fn release_key(&mut self) {
+    pub fn release_key(&mut self) {
         self.key_claim = None;
     }
 
     /// Whether the delivery was rejected before, and then [readmitted](Self::readmit).
-    pub(crate) const fn is_repeat(&self) -> bool {
+    pub const fn is_repeat(&self) -> bool {
         self.is_repeat
     }
 
     /// The message as it arrived, before any transform.
-    pub(crate) fn to_record(&self) -> Record {
+    pub fn to_record(&self) -> Record {
         Record::new(Envelope::clone(&self.envelope))
     }
 
     /// Runs the checks and the transform again, for another write. Returns the delivery unchanged
     /// if the gate no longer lets it pass.
-    pub(crate) fn readmit(self: Box<Self>, gate: &dyn Gate) -> Result<Admitted, Box<Self>> {
+    pub fn readmit(self: Box<Self>, gate: &dyn Gate) -> Result<Admitted, Box<Self>> {
         let mut record = Box::new(self.to_record());
         let judgement = gate.check_record(&record);
         let content = match (judgement.verdict, judgement.effect) {
@@ -190,7 +191,7 @@ pub struct DeadLettered {
 
 impl DeadLettered {
     /// A guard that keeps newer messages of the key waiting beyond the life of this state.
-    pub(crate) fn claim_guard(&self) -> Option<KeyClaim> {
+    pub fn claim_guard(&self) -> Option<KeyClaim> {
         self.key_claim.clone()
     }
 

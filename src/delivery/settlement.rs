@@ -4,9 +4,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use crate::base::reason::ReasonCode;
-use crate::message::envelope::{Identity, Incarnation};
+use jetsink_base::reason::ReasonCode;
+use jetsink_message::envelope::{Identity, Incarnation};
 
 /// The single-use right to settle one delivery. Neither `Clone` nor `Default`; dropping it sends
 /// nothing.

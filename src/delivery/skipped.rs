@@ -1,8 +1,9 @@
 //! A delivery that the configuration does not want stored.
 
+use jetsink_message::envelope::Identity;
+
 use super::received::Received;
 use super::settlement::{Handle, Settlement, SettlementKind};
-use crate::message::envelope::Identity;
 
 /// A delivery that passed the checks, and for which the `keep` of a transform is false.
 #[derive(Debug)]
@@ -23,7 +24,7 @@ impl Skipped {
     }
 
     /// A proof that the message is skipped, for later deliveries of it.
-    pub(crate) const fn proof(&self) -> SkipProof {
+    pub const fn proof(&self) -> SkipProof {
         SkipProof {
             identity: self.handle.identity,
         }
@@ -32,19 +33,19 @@ impl Skipped {
 
 /// Proves that the gate has skipped one message. Only a [`Skipped`] delivery of it makes this.
 #[derive(Debug)]
-pub(crate) struct SkipProof {
+pub struct SkipProof {
     identity: Identity,
 }
 
 impl SkipProof {
     /// Skips another delivery of the same message. Drops a delivery of any other.
-    pub(crate) fn share(&self, other: Received) -> Option<Skipped> {
+    pub fn share(&self, other: Received) -> Option<Skipped> {
         (other.identity() == self.identity).then(|| Skipped {
             handle: other.into_handle(),
         })
     }
 
-    pub(crate) const fn identity(&self) -> Identity {
+    pub const fn identity(&self) -> Identity {
         self.identity
     }
 }

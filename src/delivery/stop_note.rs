@@ -12,14 +12,14 @@ use super::ports::BoxFuture;
 /// The messages up to `sequence` were delivered at most `deliveries` times before a clean stop.
 /// The default excuses nothing. Durables store it as JSON, so its fields must not change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct StopNote {
-    pub(crate) sequence: u64,
-    pub(crate) deliveries: u64,
+pub struct StopNote {
+    pub sequence: u64,
+    pub deliveries: u64,
 }
 
 impl StopNote {
     /// How many deliveries of the message with this stream sequence do not count.
-    pub(crate) const fn excused(self, sequence: u64) -> u64 {
+    pub const fn excused(self, sequence: u64) -> u64 {
         if sequence <= self.sequence {
             self.deliveries
         } else {
@@ -28,7 +28,7 @@ impl StopNote {
     }
 
     /// The note that covers the messages of both.
-    pub(crate) fn merged(self, other: Self) -> Self {
+    pub fn merged(self, other: Self) -> Self {
         Self {
             sequence: self.sequence.max(other.sequence),
             deliveries: self.deliveries.max(other.deliveries),
@@ -36,13 +36,13 @@ impl StopNote {
     }
 
     /// The note, unless all its messages are settled. Its count must not pass to later messages.
-    pub(crate) fn above(self, ack_floor: u64) -> Option<Self> {
+    pub fn above(self, ack_floor: u64) -> Option<Self> {
         (self.sequence > ack_floor).then_some(self)
     }
 }
 
 /// Where the note of one durable is kept.
-pub(crate) trait StopNotes: fmt::Debug + Send + Sync {
+pub trait StopNotes: fmt::Debug + Send + Sync {
     /// The note in the server's latest response about the durable.
     fn latest(&self) -> StopNote;
 

@@ -29,7 +29,7 @@ impl Turn {
     }
 
     /// A turn that comes when the returned guard is dropped.
-    pub(crate) fn guarded() -> (Self, TurnOver) {
+    pub fn guarded() -> (Self, TurnOver) {
         let (sender, receiver) = oneshot::channel();
         (Self(Some(receiver)), TurnOver(sender))
     }

@@ -2,12 +2,13 @@
 
 use std::path::Path;
 
+use jetsink_base::text::shell_word;
+
 use super::FlagCommands;
-use crate::base::text::shell_word;
 
 /// What a user should do. Its words can depend on the [`PipelineForm`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Advice {
+pub enum Advice {
     /// A sentence that suits every pipeline.
     Plain(&'static str),
     /// A sentence that names the place of the sink's address between its two parts.
@@ -26,7 +27,7 @@ pub(crate) enum Advice {
 
 /// How the user has described a pipeline.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum PipelineForm<'a> {
+pub enum PipelineForm<'a> {
     Flags(&'a FlagCommands),
     /// A configuration, with its path if it is a TOML file.
     File(Option<&'a Path>),
@@ -34,7 +35,7 @@ pub(crate) enum PipelineForm<'a> {
 
 impl Advice {
     /// The words for a pipeline of this form. Each command has a line of its own.
-    pub(crate) fn render(&self, form: PipelineForm<'_>) -> String {
+    pub fn render(&self, form: PipelineForm<'_>) -> String {
         use PipelineForm::{File, Flags};
 
         match (self, form) {

@@ -6,13 +6,13 @@ use std::time::Duration;
 use super::{Code, Warning};
 
 /// How long a warning about an event lasts.
-pub(crate) const EVENT_LIFETIME: Duration = Duration::from_secs(3600);
+pub const EVENT_LIFETIME: Duration = Duration::from_secs(3600);
 /// A polled warning ends when this many polls in a row have not found it.
 const POLLS_UNTIL_EXPIRY: u32 = 3;
 
 /// Where on the way of a message the status page shows a condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Part {
+pub enum Part {
     Pipeline,
     Stream,
     Consumer,
@@ -23,7 +23,7 @@ pub(crate) enum Part {
 
 /// When a condition ends by itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Lifetime {
+pub enum Lifetime {
     /// An hour after it last happened. Its first text stays.
     Event,
     /// A minute after it was last raised, as when its pipeline has stopped.
@@ -35,7 +35,7 @@ pub(crate) enum Lifetime {
 }
 
 impl Lifetime {
-    pub(crate) const fn duration(self) -> Duration {
+    pub const fn duration(self) -> Duration {
         match self {
             Self::Event => EVENT_LIFETIME,
             Self::Renewed | Self::Polled => Duration::from_secs(60),
@@ -46,26 +46,26 @@ impl Lifetime {
 
 /// What jetsink says about a code that a running pipeline can have.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Row {
+pub struct Row {
     /// The meaning in a few words.
-    pub(crate) title: &'static str,
-    pub(crate) part: Part,
+    pub title: &'static str,
+    pub part: Part,
     pub(crate) lifetime: Lifetime,
-    pub(crate) remedy: &'static str,
+    pub remedy: &'static str,
 }
 
 impl Code {
     /// `None` for a code of a newer daemon.
-    pub(crate) fn named(text: &str) -> Option<Self> {
+    pub fn named(text: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|code| code.as_str() == text)
     }
 
     /// The meaning in a few words.
-    pub(crate) fn title(self) -> &'static str {
+    pub fn title(self) -> &'static str {
         self.row().map_or(self.as_str(), |row| row.title)
     }
 
-    pub(crate) fn lifetime(self) -> Lifetime {
+    pub fn lifetime(self) -> Lifetime {
         self.row().map_or(Lifetime::UntilEnded, |row| row.lifetime)
     }
 }
@@ -73,7 +73,7 @@ impl Code {
 impl Warning {
     /// How long the warning lasts after the last poll that found it: a few polls if its lifetime is
     /// `Polled`, and otherwise an hour, like an event.
-    pub(crate) fn lasts(self, poll_interval: Duration) -> Duration {
+    pub fn lasts(self, poll_interval: Duration) -> Duration {
         match self.code().lifetime() {
             Lifetime::Polled => poll_interval.saturating_mul(POLLS_UNTIL_EXPIRY),
             Lifetime::Event | Lifetime::Renewed | Lifetime::UntilEnded => EVENT_LIFETIME,
@@ -97,7 +97,7 @@ macro_rules! codes {
         [findings]
         $($(#[doc = $finding_doc:literal])* $Finding:ident = $finding:literal, $levels:literal;)*
     ) => {
-        crate::base::closed_set::closed_set! {
+        jetsink_base::closed_set! {
             /// The kind of a problem: a closed set with stable texts.
             pub enum Code {
                 $(#[doc = $reason] $Reason = $reason,)*
@@ -110,7 +110,7 @@ macro_rules! codes {
 
         impl Code {
             /// `None` for a code that only checks report.
-            pub(crate) const fn row(self) -> Option<super::Row> {
+            pub const fn row(self) -> Option<super::Row> {
                 match self {
                     $(Self::$Reason => Some(codes!(@row $($reason_row)*)),)*
                     $(Self::$Warning => Some(codes!(@row $($warning_row)*)),)*
@@ -119,7 +119,7 @@ macro_rules! codes {
             }
 
             /// The reason for not being ready that has this code.
-            pub(crate) const fn reason(self) -> Option<NotReady> {
+            pub const fn reason(self) -> Option<NotReady> {
                 match self {
                     $(Self::$Reason => Some(NotReady::$Reason),)*
                     $(Self::$Warning)|* | $(Self::$Finding)|* => None,
@@ -128,7 +128,7 @@ macro_rules! codes {
         }
     };
     (@subset $Set:ident, $about:literal, $($Member:ident = $code:literal)*) => {
-        crate::base::closed_set::closed_set! {
+        jetsink_base::closed_set! {
             #[doc = $about]
             pub enum $Set {
                 $(#[doc = $code] $Member = $code,)*
@@ -136,7 +136,7 @@ macro_rules! codes {
         }
 
         impl $Set {
-            pub(crate) const fn code(self) -> Code {
+            pub const fn code(self) -> Code {
                 match self {
                     $(Self::$Member => Code::$Member,)*
                 }

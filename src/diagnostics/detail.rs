@@ -15,7 +15,7 @@ pub struct Detail {
 }
 
 impl Detail {
-    pub(crate) fn new(text: impl Into<Arc<str>>, cause: impl Into<Option<KnownCause>>) -> Self {
+    pub fn new(text: impl Into<Arc<str>>, cause: impl Into<Option<KnownCause>>) -> Self {
         Self {
             text: text.into(),
             cause: cause.into(),
@@ -23,14 +23,14 @@ impl Detail {
     }
 
     /// An error in the words of the system, a library or a server, with the cause that they name.
-    pub(crate) fn foreign(error: impl fmt::Display) -> Self {
+    pub fn foreign(error: impl fmt::Display) -> Self {
         let text = error.to_string();
         let cause = KnownCause::named_by(&text);
         Self::new(text, cause)
     }
 
     /// The failures of several servers in one line, with the most telling of their causes.
-    pub(crate) fn join(details: &[Self]) -> Self {
+    pub fn join(details: &[Self]) -> Self {
         let texts: Vec<_> = details.iter().map(Self::as_str).collect();
         Self::new(
             texts.join("; "),
@@ -39,7 +39,7 @@ impl Detail {
     }
 
     /// Another text for the same cause.
-    pub(crate) fn reworded(&self, text: String) -> Self {
+    pub fn reworded(&self, text: String) -> Self {
         Self::new(text, self.cause)
     }
 
@@ -49,7 +49,7 @@ impl Detail {
         &self.text
     }
 
-    pub(crate) const fn cause(&self) -> Option<KnownCause> {
+    pub const fn cause(&self) -> Option<KnownCause> {
         self.cause
     }
 }

@@ -2,8 +2,9 @@
 
 use std::fmt;
 
+use jetsink_base::closed_set;
+
 use super::{Code, Detail, KnownCause};
-use crate::base::closed_set::closed_set;
 
 closed_set! {
     /// How serious a finding is.
@@ -28,7 +29,7 @@ pub struct Finding {
     pub seen: String,
     /// What to do; empty where nothing is to be done.
     pub remedy: String,
-    pub(crate) cause: Option<KnownCause>,
+    pub cause: Option<KnownCause>,
 }
 
 impl Finding {
@@ -48,7 +49,7 @@ impl Finding {
     }
 
     /// SQL that only some users of a table want.
-    pub(crate) fn optional_sql(seen: String, remedy: String) -> Self {
+    pub fn optional_sql(seen: String, remedy: String) -> Self {
         Self {
             remedy,
             ..Self::info(Code::OptionalSql, seen)

@@ -4,26 +4,26 @@ use std::path::PathBuf;
 
 /// The commands for a shell that follow from the flags of `jetsink run`. They have no secrets.
 #[derive(Clone, Debug)]
-pub(crate) struct FlagCommands {
+pub struct FlagCommands {
     /// The same run, with a type for each column that the table lacks.
-    pub(crate) run: String,
+    pub run: String,
     /// The same run with `--propose-columns`.
-    pub(crate) run_proposal: String,
+    pub run_proposal: String,
     /// Introduces a command: `run`, or what to set before it.
-    pub(crate) instruction: String,
+    pub instruction: String,
 }
 
 /// What is known of flags that describe a whole pipeline, whichever command they were given to.
 #[derive(Clone, Debug)]
-pub(crate) struct FlagOrigin {
+pub struct FlagOrigin {
     /// Whether the name of the durable follows from the flags.
-    pub(crate) derives_durable: bool,
+    pub derives_durable: bool,
     /// The path in `--to`, if it is relative. The settings have it as an absolute path.
-    pub(crate) relative_path: Option<PathBuf>,
+    pub relative_path: Option<PathBuf>,
     /// The `jetsink init` that saves the flags as `file`.
-    pub(crate) init: String,
+    pub init: String,
     /// A name that no file has yet.
-    pub(crate) file: String,
+    pub file: String,
     /// Introduces that command: `run`, or what to set before it.
-    pub(crate) instruction: String,
+    pub instruction: String,
 }

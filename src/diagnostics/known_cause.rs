@@ -1,15 +1,16 @@
 //! The common causes of failures, each with its advice. A cause only affects advice, never what
 //! happens to a message.
 
-use super::Advice::{AboutAddress, Plain};
+use jetsink_base::tls::VERSION_1_REMEDY;
+
+use super::Advice::{self, AboutAddress, Plain};
+use super::PipelineForm;
 use super::advice::as_clause;
-use super::{Advice, PipelineForm};
-use crate::base::tls::VERSION_1_REMEDY;
 
 /// A cause that is set where an error of the system, a library or a server enters jetsink. Of
 /// several causes, the first in this order tells the most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum KnownCause {
+pub enum KnownCause {
     NatsConnectionLimit,
     DatabaseConnectionLimit,
     DiskFull,
@@ -47,7 +48,7 @@ const FOREIGN_WORDS: [(&str, KnownCause); 16] = [
 
 impl KnownCause {
     /// The cause that an error names. It must have no words of jetsink, which anybody may change.
-    pub(crate) fn named_by(foreign_error: &str) -> Option<Self> {
+    pub fn named_by(foreign_error: &str) -> Option<Self> {
         let text = foreign_error.to_lowercase();
         FOREIGN_WORDS
             .into_iter()
@@ -55,7 +56,7 @@ impl KnownCause {
     }
 
     /// What an operator can do. `None` for a status that has no usual remedy.
-    pub(crate) const fn advice(self) -> Option<Advice> {
+    pub const fn advice(self) -> Option<Advice> {
         Some(match self {
             Self::NatsConnectionLimit => Plain(
                 "Raise max_connections of the NATS account or server, or connect through a leaf \
@@ -111,12 +112,12 @@ impl KnownCause {
     }
 
     /// The advice in words, for a caller that does not know the form of the pipeline.
-    pub(crate) fn remedy(self) -> Option<String> {
+    pub fn remedy(self) -> Option<String> {
         Some(self.advice()?.render(PipelineForm::File(None)))
     }
 
     /// The remedy in the form in which it follows a semicolon.
-    pub(crate) fn clause(self) -> Option<String> {
+    pub fn clause(self) -> Option<String> {
         self.remedy().as_deref().map(as_clause)
     }
 }

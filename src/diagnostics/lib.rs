@@ -10,7 +10,7 @@
 //! `Health` makes findings of the last two. It chooses their remedies by the cause in their
 //! [`Detail`], and never by its words.
 //!
-//! A sink has no `Health`. It adds a [`SinkNotice`](crate::delivery::SinkNotice), which the pipeline
+//! A sink has no `Health`. It adds a `SinkNotice`, which the pipeline
 //! raises. A new reason or warning also needs a line in docs/guides/troubleshooting.md.
 
 mod advice;
@@ -24,15 +24,15 @@ mod ledger_steps;
 mod lost_commits;
 mod remedy;
 
-pub(crate) use self::advice::{Advice, PipelineForm};
+pub use self::advice::{Advice, PipelineForm};
 pub use self::code::{Code, NotReady, Warning};
-pub(crate) use self::condition::{EVENT_LIFETIME, Lifetime, Part, Row};
+pub use self::condition::{EVENT_LIFETIME, Lifetime, Part, Row};
 pub use self::detail::Detail;
 pub use self::finding::{Finding, Level};
-pub(crate) use self::flag_commands::{FlagCommands, FlagOrigin};
-pub(crate) use self::known_cause::KnownCause;
-pub(crate) use self::ledger_steps::LEDGER_STEPS;
-pub(crate) use self::lost_commits::{
+pub use self::flag_commands::{FlagCommands, FlagOrigin};
+pub use self::known_cause::KnownCause;
+pub use self::ledger_steps::LEDGER_STEPS;
+pub use self::lost_commits::{
     LEDGER_BEHIND, ROWS_SET_BACK, advise_on_lost_commits, advise_on_unexplained_gap,
 };
-pub(crate) use self::remedy::RemedyContext;
+pub use self::remedy::RemedyContext;

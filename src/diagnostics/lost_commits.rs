@@ -1,7 +1,7 @@
 //! The texts for a database with a ledger that has gone back in time, and for its repair.
 
 /// Follows "a repair" or "a restore", for a sink whose `sql` can overwrite or delete rows.
-pub(crate) const ROWS_SET_BACK: &str = "applies messages out of order, so the statements in sql can set rows back to \
+pub const ROWS_SET_BACK: &str = "applies messages out of order, so the statements in sql can set rows back to \
     older values. If a NULL parameter changes nothing, the setting merge_key protects the values that are written from \
     then on (docs/guides/own-tables.md#late-messages)";
 
@@ -9,12 +9,12 @@ pub(crate) const ROWS_SET_BACK: &str = "applies messages out of order, so the st
 const EARLIER_LOSSES: &str =
     "An earlier message that you have redriven can be missing too, so also audit without a range.";
 
-pub(crate) const LEDGER_BEHIND: &str =
+pub const LEDGER_BEHIND: &str =
     "the ledger lacks acknowledged messages, as after a restore or a failover of the database";
 
 /// `first` follows the ledger's newest entry, so the commands apply no message from before the
 /// ledger.
-pub(crate) fn advise_on_lost_commits(
+pub fn advise_on_lost_commits(
     file: &str,
     first: u64,
     last: u64,
@@ -34,7 +34,7 @@ pub(crate) fn advise_on_lost_commits(
 
 /// For a ledger that may have begun after these messages were stored. A
 /// repair would then apply them again, so none is advised.
-pub(crate) fn advise_on_unexplained_gap(file: &str, first: u64, last: u64) -> String {
+pub fn advise_on_unexplained_gap(file: &str, first: u64, last: u64) -> String {
     format!(
         "they can also have been stored before the ledger was added, so look for them in your tables, \
          because a repair would apply a stored message again. {EARLIER_LOSSES} \

@@ -32,28 +32,28 @@ const FOR_WATCHER: [(Code, &str); 5] = [
 
 /// What the remedies of a pipeline depend on. With the default, the usual remedies are right.
 #[derive(Debug, Default)]
-pub(crate) struct RemedyContext {
+pub struct RemedyContext {
     /// The pipeline only watches its durable.
-    pub(crate) is_watcher: bool,
+    pub is_watcher: bool,
     /// The pipeline is a file of a directory.
-    pub(crate) is_in_directory: bool,
+    pub is_in_directory: bool,
     /// The durable has no `max_deliver`.
-    pub(crate) has_unlimited_deliveries: bool,
+    pub has_unlimited_deliveries: bool,
     /// `dead_letter.remove_exhausted` is in effect.
-    pub(crate) removes_exhausted: bool,
+    pub removes_exhausted: bool,
     /// `delivery.retry.limit` is set.
-    pub(crate) has_retry_limit: bool,
+    pub has_retry_limit: bool,
     /// The sink refuses every message, and `delivery.give_up_after` has passed.
-    pub(crate) is_past_limit: bool,
+    pub is_past_limit: bool,
     /// How to redrive the dead letters of the pipeline, as the end of a sentence.
-    pub(crate) redrive_advice: Option<String>,
+    pub redrive_advice: Option<String>,
     /// The command that raises the limit of the dead-letter stream, if that stream has a limit.
-    pub(crate) resize_command: Option<String>,
+    pub resize_command: Option<String>,
 }
 
 impl RemedyContext {
     /// A condition of the running pipeline, with its remedy.
-    pub(crate) fn finding(&self, code: Code, detail: &Detail) -> Finding {
+    pub fn finding(&self, code: Code, detail: &Detail) -> Finding {
         let remedy = detail
             .cause()
             .filter(|cause| {
@@ -65,7 +65,7 @@ impl RemedyContext {
     }
 
     /// A sentence about dead letters, followed by the command that redrives them.
-    pub(crate) fn with_redrive_advice(&self, text: &str) -> String {
+    pub fn with_redrive_advice(&self, text: &str) -> String {
         self.redrive_advice.as_ref().map_or_else(
             || text.to_owned(),
             |advice| format!("{text} After the repair, {advice}"),

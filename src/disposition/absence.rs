@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 /// The state of a delete that has not found its document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Absence {
+pub enum Absence {
     /// The delete has waited for evidence since this time.
     Doubted(Instant),
     /// The same, while the delete is sent again in case the route is back.
@@ -19,19 +19,19 @@ pub(crate) enum Absence {
 
 /// The facts that can end the wait of such a delete.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct AbsenceEvidence {
+pub struct AbsenceEvidence {
     /// When the latest write began that has stored a message. The end of a write would not do: its
     /// requests may have succeeded just before the route was lost.
-    pub(crate) success_began: Option<Instant>,
+    pub success_began: Option<Instant>,
     /// `delivery.give_up_after`.
-    pub(crate) limit: Option<Duration>,
+    pub limit: Option<Duration>,
     /// A backfill has nothing else left to write.
-    pub(crate) is_last_work: bool,
+    pub is_last_work: bool,
 }
 
 impl AbsenceEvidence {
     /// Returns whether a delete that is doubted `since` this time gets its last try.
-    pub(crate) fn ends_doubt(&self, since: Instant, now: Instant) -> bool {
+    pub fn ends_doubt(&self, since: Instant, now: Instant) -> bool {
         self.is_last_work
             || self.success_began.is_some_and(|began| began >= since)
             || self.limit.is_some_and(|limit| now - since >= limit)

@@ -19,7 +19,7 @@ const PAUSE_FACTOR: u32 = 10;
 
 /// The settings and the state that decide when a key is bypassed.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct BypassRule {
+pub struct BypassRule {
     give_up_after: Option<GiveUpAfter>,
     default_limit: Duration,
     max_attempts: u32,
@@ -29,7 +29,7 @@ pub(crate) struct BypassRule {
 }
 
 impl BypassRule {
-    pub(crate) const fn new(
+    pub const fn new(
         give_up_after: Option<GiveUpAfter>,
         max_attempts: u32,
         limits_only_attempts: bool,
@@ -43,17 +43,17 @@ impl BypassRule {
         }
     }
 
-    pub(crate) const fn note_backfill(&mut self) {
+    pub const fn note_backfill(&mut self) {
         self.default_limit = BACKFILL_LIMIT;
     }
 
     /// Notes that a bypass has stored a message.
-    pub(crate) const fn note_success(&mut self, now: Instant) {
+    pub const fn note_success(&mut self, now: Instant) {
         self.last_success = Some(now);
     }
 
     /// Returns whether a bypass follows if the try that begins `now` fails.
-    pub(crate) fn is_due(&self, history: &RetryHistory, now: Instant) -> bool {
+    pub fn is_due(&self, history: &RetryHistory, now: Instant) -> bool {
         let limit = GiveUpAfter::limit_or(self.give_up_after, self.default_limit);
         let Some((since, limit)) = history.blocking_since().zip(limit) else {
             return false;
@@ -68,13 +68,13 @@ impl BypassRule {
 
 impl RetryHistory {
     /// Returns since when the record has had only unclear errors, if it may be their cause.
-    pub(crate) fn blocking_since(&self) -> Option<Instant> {
+    pub fn blocking_since(&self) -> Option<Instant> {
         let may_be_cause = self.has_failed_alone() && self.parent_wait.is_none();
         self.unclear_since.filter(|_| may_be_cause)
     }
 
     /// Notes a bypass that has stored nothing. It `began` with the record's own try.
-    pub(crate) fn note_failed_bypass(&mut self, began: Instant, now: Instant) {
+    pub fn note_failed_bypass(&mut self, began: Instant, now: Instant) {
         self.next_bypass = Some(now + (now - began) * PAUSE_FACTOR);
     }
 }
@@ -82,7 +82,7 @@ impl RetryHistory {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::disposition::RetryCause;
+    use crate::RetryCause;
 
     const SECOND: Duration = Duration::from_secs(1);
 

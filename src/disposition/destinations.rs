@@ -16,12 +16,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_diagnostics::Detail;
 use tokio::time::Instant;
 
 use super::evidence::{Evidence, FirstTries, FirstTryStats};
 use super::fault::Destination;
 use super::next_step::{EVIDENCE_STEP, RetryRules};
-use crate::diagnostics::Detail;
 
 /// After this many counted failures in a row, the messages of a destination wait for its trials.
 const FAILURES_TO_SUSPEND: u32 = 3;
@@ -32,7 +32,7 @@ const MAX_DESTINATIONS: usize = 10_000;
 
 /// The conclusion from a destination's failures so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum DestinationState {
+pub enum DestinationState {
     /// Too few failures have counted, or the sink has a single destination.
     Unsuspected,
     /// The destination stores nothing while others do.
@@ -43,7 +43,7 @@ pub(crate) enum DestinationState {
 
 /// How a destination has failed to store a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Symptom {
+pub enum Symptom {
     /// An error that does not say whether the message or the destination is the cause.
     Unclear,
     /// The destination reports that it is down, or throttles the request.
@@ -54,7 +54,7 @@ pub(crate) enum Symptom {
 
 /// The destinations whose last try has failed.
 #[derive(Debug)]
-pub(crate) struct DestinationTracker {
+pub struct DestinationTracker {
     entries: BTreeMap<Destination, DestinationFailures>,
     /// The destinations that are failing or past the limit. Each write takes a copy.
     failing: Arc<BTreeSet<Destination>>,
@@ -87,7 +87,7 @@ struct DestinationFailures {
 }
 
 impl DestinationTracker {
-    pub(crate) fn new(now: Instant) -> Self {
+    pub fn new(now: Instant) -> Self {
         Self {
             entries: BTreeMap::new(),
             failing: Arc::default(),
@@ -96,30 +96,30 @@ impl DestinationTracker {
     }
 
     /// The start of the process, or the end of the last total outage.
-    pub(crate) const fn clock_start(&self) -> Instant {
+    pub const fn clock_start(&self) -> Instant {
         self.clock_start
     }
 
     /// Restarts every wait. Called when an outage of the whole sink has ended.
-    pub(crate) const fn restart_clock(&mut self, now: Instant) {
+    pub const fn restart_clock(&mut self, now: Instant) {
         self.clock_start = now;
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    pub(crate) const fn failing(&self) -> &Arc<BTreeSet<Destination>> {
+    pub const fn failing(&self) -> &Arc<BTreeSet<Destination>> {
         &self.failing
     }
 
-    pub(crate) fn is_failing(&self, destination: Destination) -> bool {
+    pub fn is_failing(&self, destination: Destination) -> bool {
         self.failing.contains(&destination)
     }
 
     /// Returns the destination's state without noting a failure. Used for failures that are no
     /// evidence, such as the failure of a whole batch.
-    pub(crate) fn state(&self, destination: Destination) -> DestinationState {
+    pub fn state(&self, destination: Destination) -> DestinationState {
         if self.is_failing(destination) {
             DestinationState::Failing
         } else {
@@ -128,7 +128,7 @@ impl DestinationTracker {
     }
 
     /// Clears a destination that has stored a message.
-    pub(crate) fn forget(&mut self, destination: Destination) {
+    pub fn forget(&mut self, destination: Destination) {
         if self.entries.remove(&destination).is_some() && self.is_failing(destination) {
             Arc::make_mut(&mut self.failing).remove(&destination);
         }
@@ -136,7 +136,7 @@ impl DestinationTracker {
 
     /// Excludes a write's failed first tries from the failure rate with which their own destination
     /// is compared. Otherwise a broken destination would make its failures look normal.
-    pub(crate) fn observe(&mut self, tries: &FirstTries) {
+    pub fn observe(&mut self, tries: &FirstTries) {
         for (destination, weight) in tries.failures() {
             if let Some(entry) = self.entries.get_mut(&destination) {
                 entry.evidence.leave_out(weight);
@@ -146,7 +146,7 @@ impl DestinationTracker {
 
     /// Notes the failure of a single message, and returns the new state of its destination.
     /// `first_tries` has the statistics of the whole sink.
-    pub(crate) fn note_failure(
+    pub fn note_failure(
         &mut self,
         destination: Destination,
         symptom: Symptom,
@@ -178,13 +178,13 @@ impl DestinationTracker {
     }
 
     /// Keeps the error of a failure that [`note_failure`](Self::note_failure) has noted.
-    pub(crate) fn note_error(&mut self, destination: Destination, error: &Detail) {
+    pub fn note_error(&mut self, destination: Destination, error: &Detail) {
         if let Some(entry) = self.entries.get_mut(&destination) {
             entry.last_error = Some(error.clone());
         }
     }
 
-    pub(crate) fn last_error(&self, destination: Destination) -> Option<&Detail> {
+    pub fn last_error(&self, destination: Destination) -> Option<&Detail> {
         self.entries.get(&destination)?.last_error.as_ref()
     }
 
@@ -215,14 +215,14 @@ impl DestinationTracker {
     }
 
     /// When the wait for a failing destination ends. `None`: it has no limit.
-    pub(crate) fn deadline(&self, destination: Destination, rules: &RetryRules) -> Option<Instant> {
+    pub fn deadline(&self, destination: Destination, rules: &RetryRules) -> Option<Instant> {
         self.entries
             .get(&destination)?
             .deadline(rules, self.clock_start)
     }
 
     /// Whether the evidence against the destination is conclusive, and its wait has a deadline.
-    pub(crate) fn is_at_fault(&self, destination: Destination, rules: &RetryRules) -> bool {
+    pub fn is_at_fault(&self, destination: Destination, rules: &RetryRules) -> bool {
         self.entries.get(&destination).is_some_and(|entry| {
             entry.evidence.is_conclusive() && entry.deadline(rules, self.clock_start).is_some()
         })
@@ -230,18 +230,14 @@ impl DestinationTracker {
 
     /// Whether the next failure of the destination would not count, since nothing was stored since
     /// the last one.
-    pub(crate) fn lacks_witness(
-        &self,
-        destination: Destination,
-        first_tries: &FirstTryStats,
-    ) -> bool {
+    pub fn lacks_witness(&self, destination: Destination, first_tries: &FirstTryStats) -> bool {
         self.entries
             .get(&destination)
             .is_some_and(|entry| !first_tries.has_witness(&entry.evidence, Destination::default()))
     }
 
     /// Whether the verdict about some destination can only advance if another message is stored.
-    pub(crate) fn any_awaits_witness(
+    pub fn any_awaits_witness(
         &self,
         first_tries: &FirstTryStats,
         rules: &RetryRules,
@@ -254,7 +250,7 @@ impl DestinationTracker {
     }
 
     /// Notes that a message of the destination has become a dead letter to free its memory.
-    pub(crate) fn note_given_up(&mut self, destination: Destination, now: Instant) {
+    pub fn note_given_up(&mut self, destination: Destination, now: Instant) {
         if let Some(entry) = self.entries.get_mut(&destination) {
             entry.given_up_at = Some(now);
         }
@@ -262,18 +258,14 @@ impl DestinationTracker {
 
     /// When jetsink last gave up on the destination. The messages that were waiting for it then
     /// become dead letters.
-    pub(crate) fn given_up_at(&self, destination: Destination) -> Option<Instant> {
+    pub fn given_up_at(&self, destination: Destination) -> Option<Instant> {
         self.entries.get(&destination)?.given_up_at
     }
 
     /// Notes the first failure of a message that has been queued for the destination since
     /// `queued_since`. Returns whether jetsink has given up on the destination in that time. If so,
     /// the message need not wait again, and its failure confirms that the destination is broken.
-    pub(crate) fn confirm_given_up(
-        &mut self,
-        destination: Destination,
-        queued_since: Instant,
-    ) -> bool {
+    pub fn confirm_given_up(&mut self, destination: Destination, queued_since: Instant) -> bool {
         let Some(entry) = self.entries.get_mut(&destination) else {
             return false;
         };
@@ -283,7 +275,7 @@ impl DestinationTracker {
     }
 
     /// The last error of each [confirmed](Self::confirm_given_up) destination, by its order key.
-    pub(crate) fn confirmed(&self) -> BTreeMap<u64, Arc<str>> {
+    pub fn confirmed(&self) -> BTreeMap<u64, Arc<str>> {
         let confirmed = self.failing.iter().filter_map(|destination| {
             let entry = self
                 .entries
@@ -299,7 +291,7 @@ impl DestinationTracker {
 
     /// Begins a trial of the destination if a trial is due. Otherwise the error says when the next
     /// trial is due. `delay_of` gives the backoff delay for a step of `delivery.retry`.
-    pub(crate) fn begin_trial(
+    pub fn begin_trial(
         &mut self,
         destination: Destination,
         first_tries: &FirstTryStats,
@@ -397,7 +389,7 @@ impl DestinationFailures {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::disposition::{GiveUpAfter, PartialOutages, WaitLimits};
+    use crate::{GiveUpAfter, PartialOutages, WaitLimits};
 
     const SECOND: Duration = Duration::from_secs(1);
 

@@ -31,7 +31,7 @@ const MAX_WATCHED: usize = 10_000;
 /// The results of the first tries in one write. A try counts as a first try until the message has
 /// failed by itself, rather than as part of a failed batch.
 #[derive(Debug, Default)]
-pub(crate) struct FirstTries {
+pub struct FirstTries {
     stored: u32,
     failed: u32,
     /// The destination of each try, and whether it was stored. Empty if the sink has a single
@@ -57,7 +57,7 @@ struct WatchedDestination {
 
 /// The results of a sink's first tries, with which a failing message is compared.
 #[derive(Debug, Default)]
-pub(crate) struct FirstTryStats {
+pub struct FirstTryStats {
     whole_sink: FirstTryTally,
     watched: BTreeMap<Destination, WatchedDestination>,
     /// The destinations of the most recently stored messages.
@@ -66,7 +66,7 @@ pub(crate) struct FirstTryStats {
 
 /// The evidence against one message or destination.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(crate) struct Evidence {
+pub struct Evidence {
     /// The tallies of the destination and of the whole sink at the last counted failure, or at the
     /// first failure. The time from there to the next counted failure is an *interval*.
     baseline: Option<(FirstTryTally, FirstTryTally)>,
@@ -80,7 +80,7 @@ pub(crate) struct Evidence {
 }
 
 impl FirstTries {
-    pub(crate) fn add(&mut self, destination: Destination, is_stored: bool) {
+    pub fn add(&mut self, destination: Destination, is_stored: bool) {
         self.stored += u32::from(is_stored);
         self.failed += u32::from(!is_stored);
         if destination != Destination::default() {
@@ -106,7 +106,7 @@ impl FirstTryTally {
 
 impl FirstTryStats {
     /// Notes the first tries of a write.
-    pub(crate) fn observe(&mut self, tries: &FirstTries) {
+    pub fn observe(&mut self, tries: &FirstTries) {
         self.whole_sink.add(tries.stored, tries.failed);
         let mut counts: BTreeMap<Destination, (u32, u32)> = BTreeMap::new();
         for (destination, is_stored) in &tries.destinations {
@@ -130,14 +130,14 @@ impl FirstTryStats {
     }
 
     /// Whether the next failure of the message would count.
-    pub(crate) fn has_witness(&self, evidence: &Evidence, destination: Destination) -> bool {
+    pub fn has_witness(&self, evidence: &Evidence, destination: Destination) -> bool {
         self.since_baseline(evidence, destination)
             .is_some_and(|interval| interval.stored > 0.0)
     }
 
     /// Notes that the message has failed alone with an unclear error. Returns whether this counts
     /// against it.
-    pub(crate) fn assess(&mut self, evidence: &mut Evidence, destination: Destination) -> bool {
+    pub fn assess(&mut self, evidence: &mut Evidence, destination: Destination) -> bool {
         let interval = self.since_baseline(evidence, destination);
         if interval.is_some_and(|interval| interval.stored == 0.0) {
             return false;
@@ -216,7 +216,7 @@ impl FirstTryStats {
 
 impl Evidence {
     /// The failures that count against the message.
-    pub(crate) const fn counted(&self) -> u32 {
+    pub const fn counted(&self) -> u32 {
         self.counted
     }
 

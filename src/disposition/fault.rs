@@ -5,8 +5,8 @@ use std::fmt;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::time::Duration;
 
-use crate::base::reason::ReasonCode;
-use crate::diagnostics::{Detail, KnownCause};
+use jetsink_base::reason::ReasonCode;
+use jetsink_diagnostics::{Detail, KnownCause};
 
 /// Why one record was not committed. A sink reports only what it knows: an error that it cannot
 /// classify is [`Transient`](Self::Transient), and jetsink finds out whether the record or the
@@ -61,7 +61,7 @@ pub enum Fault {
 
 impl Fault {
     /// The fault of a write that jetsink has aborted before the sink responded.
-    pub(crate) fn aborted(reason: &str) -> Self {
+    pub fn aborted(reason: &str) -> Self {
         Self::transient(format!("{reason}; its outcome is unknown"))
     }
 
@@ -105,7 +105,7 @@ impl Fault {
         }
     }
 
-    pub(crate) const fn cause(&self) -> Option<KnownCause> {
+    pub const fn cause(&self) -> Option<KnownCause> {
         match self {
             Self::Transient { detail, .. }
             | Self::Throttled { detail, .. }
@@ -117,7 +117,7 @@ impl Fault {
     }
 
     /// Returns the fault with the name of the failed step in front of its text.
-    pub(crate) fn with_prefix(mut self, step: &str) -> Self {
+    pub fn with_prefix(mut self, step: &str) -> Self {
         match &mut self {
             Self::Refused(refusal) | Self::RefusedSomewhere(refusal) => {
                 refusal.detail = format!("{step}: {}", refusal.detail);
@@ -133,7 +133,7 @@ impl Fault {
     }
 
     /// The pause that the destination asked for.
-    pub(crate) const fn retry_after(&self) -> Option<Duration> {
+    pub const fn retry_after(&self) -> Option<Duration> {
         if let Self::Transient { retry_after, .. } | Self::Throttled { retry_after, .. } = self {
             *retry_after
         } else {
@@ -142,16 +142,16 @@ impl Fault {
     }
 
     /// Whether the sink refuses the record, or one of its batch.
-    pub(crate) const fn is_refusal(&self) -> bool {
+    pub const fn is_refusal(&self) -> bool {
         matches!(self, Self::Refused(_) | Self::RefusedSomewhere(_))
     }
 
-    pub(crate) const fn is_missing_reference(&self) -> bool {
+    pub const fn is_missing_reference(&self) -> bool {
         matches!(self, Self::MissingReference { .. })
     }
 
     /// Whether the destination asks jetsink to slow down.
-    pub(crate) const fn is_throttling(&self) -> bool {
+    pub const fn is_throttling(&self) -> bool {
         matches!(
             self,
             Self::Throttled { .. }
@@ -163,7 +163,7 @@ impl Fault {
     }
 
     /// Whether only further tries can show whether the record or the destination is at fault.
-    pub(crate) const fn is_unclear(&self) -> bool {
+    pub const fn is_unclear(&self) -> bool {
         matches!(
             self,
             Self::Transient {
@@ -192,7 +192,7 @@ pub struct Refusal {
 
 impl Refusal {
     /// A refusal with the general reason `sink_refused`.
-    pub(crate) fn by_sink(detail: impl Into<String>) -> Self {
+    pub fn by_sink(detail: impl Into<String>) -> Self {
         Self {
             reason: ReasonCode::SinkRefused,
             detail: detail.into(),
@@ -207,7 +207,7 @@ pub struct Destination(u64);
 
 impl Destination {
     /// The default, for constant functions.
-    pub(crate) const UNNAMED: Self = Self(0);
+    pub const UNNAMED: Self = Self(0);
 
     /// The destination of this name. Only a hash is kept, since the name can contain values of the
     /// message.
@@ -220,7 +220,7 @@ impl Destination {
 
     /// Returns the key under which this destination's messages are kept in order, or `None` for the
     /// default destination.
-    pub(crate) fn as_order_key(self) -> Option<u64> {
+    pub fn as_order_key(self) -> Option<u64> {
         (self != Self::UNNAMED).then_some(self.0)
     }
 }

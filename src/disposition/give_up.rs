@@ -7,17 +7,16 @@
 use std::borrow::Cow;
 use std::time::Duration;
 
+use jetsink_base::value::{Form, duration};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Deserializer};
 
-use crate::base::value::{Form, duration};
-
 /// The limit for the kinds of failure that have a limit even if `delivery.give_up_after` is not
 /// set.
-pub(crate) const DEFAULT_LIMIT: Duration = Duration::from_secs(600);
+pub const DEFAULT_LIMIT: Duration = Duration::from_secs(600);
 /// If more consecutive messages than this are refused or lack their parent row, jetsink assumes a
 /// common cause, and the messages share one wait.
-pub(crate) const MAX_IN_A_ROW: usize = 16;
+pub const MAX_IN_A_ROW: usize = 16;
 
 /// The value of `delivery.give_up_after`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,25 +50,25 @@ pub struct PartialOutages {
 
 /// How long a message waits after each kind of failure. `None`: without limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct WaitLimits {
+pub struct WaitLimits {
     /// The limit for a message that keeps failing with an unclear error, too often for chance,
     /// while other messages are stored.
     pub(crate) at_fault: Option<Duration>,
     /// The limit if all messages of a destination fail with an unclear error.
     pub(crate) unclear: Option<Duration>,
     /// The limit if a message or its destination keeps being throttled, or reported as down.
-    pub(crate) busy: Option<Duration>,
+    pub busy: Option<Duration>,
     /// The limit if the sink refuses nearly every message.
-    pub(crate) refused: Option<Duration>,
+    pub refused: Option<Duration>,
     /// The limit for rows whose parent rows are missing.
-    pub(crate) missing_parent: Option<Duration>,
+    pub missing_parent: Option<Duration>,
     /// The reason, if any, why the limits other than `at_fault` ignore `delivery.give_up_after`.
-    pub(crate) exemption: Option<Exemption>,
+    pub exemption: Option<Exemption>,
 }
 
 /// Why jetsink does not give up on a destination, or on a sink that refuses nearly everything.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Exemption {
+pub enum Exemption {
     /// `delivery.strict` is set.
     Strict,
     /// There is no dead-letter stream, or that stream can lack the only copy of the
@@ -79,7 +78,7 @@ pub(crate) enum Exemption {
 
 impl GiveUpAfter {
     /// Returns the limit of this `setting`, or `default` if it is not set. `None`: there is no limit.
-    pub(crate) const fn limit_or(setting: Option<Self>, default: Duration) -> Option<Duration> {
+    pub const fn limit_or(setting: Option<Self>, default: Duration) -> Option<Duration> {
         match setting {
             None => Some(default),
             Some(Self::Never) => None,
@@ -101,7 +100,7 @@ impl PartialOutages {
 
 impl WaitLimits {
     /// Derives the limits from `setting`, the value of `delivery.give_up_after`.
-    pub(crate) fn new(
+    pub fn new(
         setting: Option<GiveUpAfter>,
         sink: PartialOutages,
         exemption: Option<Exemption>,
@@ -136,7 +135,7 @@ impl WaitLimits {
     /// Returns the name of the setting that limits the wait for a parent row, for messages to
     /// users. With `delivery.strict` and `must_match`, the runner sets that limit to
     /// `delivery.retry.max`.
-    pub(crate) const fn missing_parent_setting(&self) -> &'static str {
+    pub const fn missing_parent_setting(&self) -> &'static str {
         match self.exemption {
             Some(Exemption::Strict) => "delivery.retry.max",
             Some(Exemption::WouldLosePayload) | None => "delivery.give_up_after",

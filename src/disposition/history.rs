@@ -17,62 +17,62 @@ use super::missing_parents::ParentWait;
 
 /// How often one record has failed, and how.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct RetryHistory {
-    pub(crate) failures: u32,
+pub struct RetryHistory {
+    pub failures: u32,
     /// The number of failures for which the sink had stored another record since the previous try.
-    pub(crate) failures_among_successes: u32,
+    pub failures_among_successes: u32,
     /// Failures that count towards `delivery.retry.limit`.
-    pub(crate) limited_attempts: u32,
+    pub limited_attempts: u32,
     /// Which delay of `delivery.retry` comes next.
-    pub(crate) backoff_step: u32,
+    pub backoff_step: u32,
     /// The latest failure. `None` until the record has failed or was held back.
-    pub(crate) last: Option<LastFailure>,
+    pub last: Option<LastFailure>,
     /// The evidence against the record from failures with an unclear error.
-    pub(crate) evidence: Evidence,
+    pub evidence: Evidence,
     /// The evidence from tries that were throttled, or found the destination down.
-    pub(crate) busy_evidence: Evidence,
+    pub busy_evidence: Evidence,
     /// Whether chance cannot explain the failures, so that the record becomes a dead letter when
     /// its wait ends.
-    pub(crate) is_at_fault: bool,
+    pub is_at_fault: bool,
     /// The number of times that the record has failed alone, with any error.
-    pub(crate) failures_alone: u8,
+    pub failures_alone: u8,
     /// Whether the record has failed alone with an unclear error, or with "down" although the sink
     /// can be reached.
-    pub(crate) may_be_bad: bool,
+    pub may_be_bad: bool,
     /// Whether any write of the record has failed with an unclear error.
-    pub(crate) had_unclear_try: bool,
+    pub had_unclear_try: bool,
     /// The sink refused the record at its last try, but refuses so many records that the sink
     /// itself is the likelier cause.
-    pub(crate) was_refused: bool,
+    pub was_refused: bool,
     /// `None` unless the record has lacked its parent row.
-    pub(crate) parent_wait: Option<ParentWait>,
+    pub parent_wait: Option<ParentWait>,
     /// The first of the unclear errors since the record last had another kind of error.
-    pub(crate) unclear_since: Option<Instant>,
+    pub unclear_since: Option<Instant>,
     /// The earliest time at which newer records of its key may be tried again.
-    pub(crate) next_bypass: Option<Instant>,
+    pub next_bypass: Option<Instant>,
     /// `None` unless the record is a delete whose last try has not found its document.
-    pub(crate) absence: Option<Absence>,
+    pub absence: Option<Absence>,
     /// The largest batch in which the record can be written.
-    pub(crate) max_batch_size: usize,
+    pub max_batch_size: usize,
     /// The record shares its next write only with records for the same destination.
-    pub(crate) is_split_by_destination: bool,
-    pub(crate) awaits: Awaits,
+    pub is_split_by_destination: bool,
+    pub awaits: Awaits,
 }
 
 /// The latest failure of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct LastFailure {
+pub struct LastFailure {
     pub(crate) cause: RetryCause,
-    pub(crate) at: Instant,
+    pub at: Instant,
     /// When the record began to wait.
-    pub(crate) waiting_since: Instant,
+    pub waiting_since: Instant,
     /// How many writes of the sink had succeeded by then.
     pub(crate) successes: u64,
 }
 
 /// The kinds of faults after which a record waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RetryCause {
+pub enum RetryCause {
     Unclear,
     Throttled,
     SinkDown,
@@ -81,7 +81,7 @@ pub(crate) enum RetryCause {
 
 /// The event that the next try of a record waits for, besides its delay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Awaits {
+pub enum Awaits {
     /// The sink stores another message. Until then, a further failure would not show whether the
     /// record or the sink is the cause.
     Witness,
@@ -93,7 +93,7 @@ pub(crate) enum Awaits {
 
 /// How likely a record is to fail again. Retries get only a share of the sink's requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum RetryClass {
+pub enum RetryClass {
     /// Nothing suggests that the record will fail.
     New,
     /// It has failed alone, and other records were stored since.
@@ -129,7 +129,7 @@ impl Default for RetryHistory {
 }
 
 impl RetryCause {
-    pub(crate) const fn of(fault: &Fault) -> Self {
+    pub const fn of(fault: &Fault) -> Self {
         if fault.is_throttling() {
             Self::Throttled
         } else if matches!(fault, Fault::SinkDown { .. }) {
@@ -143,42 +143,42 @@ impl RetryCause {
 }
 
 impl RetryHistory {
-    pub(crate) fn cause(&self) -> Option<RetryCause> {
+    pub fn cause(&self) -> Option<RetryCause> {
         self.last.map(|last| last.cause)
     }
 
     /// Returns whether the sink has stored something since the record's last failure.
-    pub(crate) fn has_seen_success(&self, successes: u64) -> bool {
+    pub fn has_seen_success(&self, successes: u64) -> bool {
         self.last.is_some_and(|last| successes > last.successes)
     }
 
     /// Returns when the wait for the record's missing parent row ends, if that wait has a limit.
-    pub(crate) fn parent_deadline(&self) -> Option<Instant> {
+    pub fn parent_deadline(&self) -> Option<Instant> {
         self.parent_wait?.deadline()
     }
 
-    pub(crate) fn has_failed_since(&self, time: Instant) -> bool {
+    pub fn has_failed_since(&self, time: Instant) -> bool {
         self.last.is_some_and(|last| last.at >= time)
     }
 
-    pub(crate) const fn has_failed_alone(&self) -> bool {
+    pub const fn has_failed_alone(&self) -> bool {
         self.failures_alone > 0
     }
 
     /// Whether the record has failed alone, and the sink has stored others since its first failure.
-    pub(crate) fn has_failed_while_others_passed(&self, successes: u64) -> bool {
+    pub fn has_failed_while_others_passed(&self, successes: u64) -> bool {
         self.has_failed_alone()
             && (self.failures_among_successes > 0 || self.has_seen_success(successes))
     }
 
     /// Whether the record keeps being throttled while others pass, as at a locked row. That says
     /// nothing about the rate.
-    pub(crate) fn is_throttled_alone(&self) -> bool {
+    pub fn is_throttled_alone(&self) -> bool {
         self.cause() == Some(RetryCause::Throttled) && self.failures_among_successes >= 2
     }
 
     /// Returns the class of the record's next try.
-    pub(crate) fn retry_class(&self, successes: u64) -> RetryClass {
+    pub fn retry_class(&self, successes: u64) -> RetryClass {
         let is_persistent = self.failures_among_successes >= 2;
         // Failures in batches may be another record's fault. So after its first failure alone, even
         // a record with many failures gets a try as `Repeated`.
@@ -193,7 +193,7 @@ impl RetryHistory {
     }
 
     /// Adds a failure. `is_alone` means that the record failed alone while the sink was reachable.
-    pub(crate) fn note_failure(
+    pub fn note_failure(
         &mut self,
         cause: RetryCause,
         is_alone: bool,
@@ -220,7 +220,7 @@ impl RetryHistory {
     }
 
     /// Notes that the record was not sent. It waits from now on, but it has not failed.
-    pub(crate) fn note_held_back(&mut self, successes: u64, now: Instant) {
+    pub fn note_held_back(&mut self, successes: u64, now: Instant) {
         self.last.get_or_insert(LastFailure {
             cause: RetryCause::Throttled,
             at: now,
@@ -230,14 +230,14 @@ impl RetryHistory {
     }
 
     /// Whether the record has failed while its destination stored others.
-    pub(crate) const fn has_own_evidence(&self) -> bool {
+    pub const fn has_own_evidence(&self) -> bool {
         self.evidence.counted() > 0 || self.busy_evidence.counted() > 0
     }
 
     /// Notes that the record's destination stores messages again. Unless there is evidence against
     /// the record itself, the outage explains its failures, and the record can join ordinary
     /// batches.
-    pub(crate) fn note_recovery(&mut self) {
+    pub fn note_recovery(&mut self) {
         self.awaits = Awaits::Delay;
         if !self.has_own_evidence() {
             self.failures_among_successes = 0;

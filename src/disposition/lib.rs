@@ -10,7 +10,7 @@
 //! `left_behind` describes the messages that were in progress during a crash.
 
 mod absence;
-pub(crate) mod backpressure;
+pub mod backpressure;
 mod bypass;
 mod destinations;
 mod evidence;
@@ -22,20 +22,17 @@ mod missing_parents;
 mod next_step;
 mod retry_limit;
 
-pub(crate) use absence::{Absence, AbsenceEvidence};
-pub(crate) use bypass::BypassRule;
-pub(crate) use destinations::{DestinationState, DestinationTracker, Symptom};
-pub(crate) use evidence::{FirstTries, FirstTryStats};
+pub use absence::{Absence, AbsenceEvidence};
+pub use bypass::BypassRule;
+pub use destinations::{DestinationState, DestinationTracker, Symptom};
+pub use evidence::{FirstTries, FirstTryStats};
 pub use fault::{Destination, Fault, Quote, Refusal};
-pub(crate) use give_up::{DEFAULT_LIMIT, Exemption, MAX_IN_A_ROW, WaitLimits};
+pub use give_up::{DEFAULT_LIMIT, Exemption, MAX_IN_A_ROW, WaitLimits};
 pub use give_up::{GiveUpAfter, PartialOutages};
-pub(crate) use history::{Awaits, RetryCause, RetryClass, RetryHistory};
+pub use history::{Awaits, RetryCause, RetryClass, RetryHistory};
 pub use left_behind::{Death, LeftBehind};
-pub(crate) use missing_parents::{MissingParents, ParentWait};
-pub(crate) use next_step::{
+pub use missing_parents::{MissingParents, ParentWait};
+pub use next_step::{
     FailureScope, Observation, RetryDecision, RetryRules, next_step, step_after_hold_back,
 };
-pub(crate) use retry_limit::RetryLimit;
-
-#[cfg(feature = "testing")]
-pub use crate::base::backoff::{Backoff, Rng};
+pub use retry_limit::RetryLimit;

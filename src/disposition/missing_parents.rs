@@ -16,7 +16,7 @@ use super::give_up::MAX_IN_A_ROW;
 
 /// The wait of one record for its parent row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ParentWait {
+pub enum ParentWait {
     /// No time limit applies. The record becomes a dead letter only if it keeps failing while other
     /// records are stored.
     Unlimited,
@@ -30,7 +30,7 @@ pub(crate) enum ParentWait {
 
 /// The recent rows without parents.
 #[derive(Debug, Default)]
-pub(crate) struct MissingParents {
+pub struct MissingParents {
     /// The rows since the last stored message.
     streak: Option<MissingParentStreak>,
     /// The long streaks, merged. Unlike a streak, the run continues when an unrelated message is
@@ -55,7 +55,7 @@ impl ParentWait {
     }
 
     /// Whether the record should now get its last try.
-    pub(crate) fn has_expired(self, now: Instant) -> bool {
+    pub fn has_expired(self, now: Instant) -> bool {
         self.deadline().is_some_and(|deadline| deadline <= now)
     }
 }
@@ -63,7 +63,7 @@ impl ParentWait {
 impl MissingParents {
     /// Notes a stored message. If the message has waited for its parent, the parents' pipeline is
     /// only behind, so later rows get a full wait again.
-    pub(crate) const fn note_stored(&mut self, has_waited: bool) {
+    pub const fn note_stored(&mut self, has_waited: bool) {
         self.streak = None;
         if has_waited {
             self.run = None;
@@ -71,7 +71,7 @@ impl MissingParents {
     }
 
     /// Notes the first failure of a row without its parent.
-    pub(crate) fn note_missing(&mut self, sequence: u64, limit: Duration, now: Instant) {
+    pub fn note_missing(&mut self, sequence: u64, limit: Duration, now: Instant) {
         // Forget a streak or run whose deadline and last row are both more than `limit` ago.
         for streak in [&mut self.streak, &mut self.run] {
             streak
@@ -93,7 +93,7 @@ impl MissingParents {
 
     /// Returns the wait of the row with this stream sequence, which has just failed. The row keeps
     /// its `earlier` wait, unless it has become part of the run or its deadline has passed.
-    pub(crate) fn wait_of(
+    pub fn wait_of(
         &self,
         sequence: u64,
         earlier: Option<ParentWait>,

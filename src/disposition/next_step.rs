@@ -26,35 +26,35 @@ pub(super) const EVIDENCE_STEP: u32 = 2;
 
 /// The settings that the decision follows.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct RetryRules {
+pub struct RetryRules {
     /// The fewest counted failures with an unclear error after which a record can be at fault.
-    pub(crate) max_attempts: u32,
+    pub max_attempts: u32,
     /// `delivery.retry.max`.
-    pub(crate) max_delay: Duration,
+    pub max_delay: Duration,
     /// `delivery.strict`: no message may overtake a failed message.
-    pub(crate) strict: bool,
-    pub(crate) limits: WaitLimits,
+    pub strict: bool,
+    pub limits: WaitLimits,
 }
 
 /// The circumstances of a failure.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Observation {
-    pub(crate) now: Instant,
+pub struct Observation {
+    pub now: Instant,
     /// The start of the process, or the end of the last total outage. No wait counts before it.
-    pub(crate) clock_start: Instant,
-    pub(crate) scope: FailureScope,
+    pub clock_start: Instant,
+    pub scope: FailureScope,
     /// The sink has stored something since the previous try.
-    pub(crate) others_pass: bool,
+    pub others_pass: bool,
     /// The sink has stored something in this write, or its probe has not failed.
-    pub(crate) is_reachable: bool,
+    pub is_reachable: bool,
     /// Whether this failure has a witness, and so counts against the record.
-    pub(crate) is_counted: bool,
-    pub(crate) destination: DestinationState,
+    pub is_counted: bool,
+    pub destination: DestinationState,
 }
 
 /// Whether other records can have had a part in a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum FailureScope {
+pub enum FailureScope {
     /// The record was the only one in its write.
     OnlyRecord,
     /// The sink has reported the record's own result.
@@ -65,7 +65,7 @@ pub(crate) enum FailureScope {
 
 /// The next step for a failed record.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum RetryDecision {
+pub enum RetryDecision {
     /// A dead letter, since the sink refuses the record.
     Refuse(Refusal),
     /// A dead letter, since the record keeps failing while others are stored, or has reached
@@ -81,7 +81,7 @@ pub(crate) enum RetryDecision {
 
 /// Decides about a record whose `history` already has this failure. `delay_of` gives the delay for
 /// a step of `delivery.retry`.
-pub(crate) fn next_step(
+pub fn next_step(
     mut history: RetryHistory,
     fault: &Fault,
     observation: &Observation,
@@ -150,7 +150,7 @@ pub(crate) fn next_step(
 /// Decides about a record that back pressure has kept from being sent until `due`. Returns its new
 /// history and the time of its next try, or `None` if the record gets a dead letter because jetsink
 /// has given up on its destination.
-pub(crate) const fn step_after_hold_back(
+pub const fn step_after_hold_back(
     mut history: RetryHistory,
     due: Instant,
     destination: DestinationState,
@@ -165,7 +165,7 @@ pub(crate) const fn step_after_hold_back(
 
 impl RetryHistory {
     /// When the wait of this record ends if it is at fault by then. `None`: it has no limit.
-    pub(crate) fn deadline(&self, limits: &WaitLimits, clock_start: Instant) -> Option<Instant> {
+    pub fn deadline(&self, limits: &WaitLimits, clock_start: Instant) -> Option<Instant> {
         let last = self.last?;
         let limit = match last.cause {
             RetryCause::Unclear => limits.at_fault,
@@ -175,7 +175,7 @@ impl RetryHistory {
     }
 
     /// Whether the record lacks its parent row, and has had no try since its grace period ended.
-    pub(crate) fn is_in_grace_period(&self, rules: &RetryRules) -> bool {
+    pub fn is_in_grace_period(&self, rules: &RetryRules) -> bool {
         self.parent_wait.is_some()
             && self
                 .last

@@ -12,23 +12,23 @@ use super::next_step::{FailureScope, RetryDecision, limit_next_batch};
 
 /// The number of times that a record may fail with an unclear error, such as a timeout.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct RetryLimit {
-    pub(crate) attempts: u32,
+pub struct RetryLimit {
+    pub attempts: u32,
     /// False while jetsink itself can be the cause of a failure, as during a stop.
-    pub(crate) is_counting: bool,
+    pub is_counting: bool,
 }
 
 impl RetryLimit {
     /// Returns whether the limit applies to this failure. Missing parent rows have their own wait,
     /// and so have the records of a sink that refuses nearly everything (`was_refused`).
-    pub(crate) const fn covers(fault: &Fault, history: &RetryHistory) -> bool {
+    pub const fn covers(fault: &Fault, history: &RetryHistory) -> bool {
         fault.is_unclear() && !fault.is_missing_reference() && !history.was_refused
     }
 
     /// Counts a failure that the limit covers, and returns a retry or, at the limit, a dead letter.
     /// The failure of a whole batch halves the batch and does not count. `delay_of` gives the
     /// backoff delay for a step of `delivery.retry`.
-    pub(crate) fn next_step(
+    pub fn next_step(
         self,
         mut history: RetryHistory,
         scope: FailureScope,

@@ -4,15 +4,15 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use jetsink_base::secret::SecretSource;
+use jetsink_base::secret::server_url::{self, UserInfo};
+use jetsink_base::secret_setting;
+use jetsink_base::subject::SubjectPattern;
+use jetsink_base::value::{Checks, ConfigDuration, FilePath, Name, Password, Server};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer};
 
-use crate::base::secret::SecretSource;
-use crate::base::secret::server_url::{self, UserInfo};
-use crate::base::subject::SubjectPattern;
-use crate::base::value::secret::secret_setting;
-use crate::base::value::{Checks, ConfigDuration, FilePath, Name, Password, Server};
-use crate::jetstream::api::OWN_API;
+use crate::api::OWN_API;
 
 /// How to reach and sign in to the servers.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
@@ -72,7 +72,7 @@ impl Default for ConnectionSettings {
 
 impl ConnectionSettings {
     /// Whether both connections have the same credentials, and use the same JetStream API.
-    pub(crate) fn has_user_and_api_of(&self, other: &Self) -> bool {
+    pub fn has_user_and_api_of(&self, other: &Self) -> bool {
         self.api == other.api
             && self.sign_in == other.sign_in
             && self.tls.client_certificate == other.tls.client_certificate
@@ -116,7 +116,7 @@ impl ConnectionSettings {
     }
 
     /// What is wrong with the WebSocket addresses among the servers, and the remedy.
-    pub(super) fn websocket_conflict(&self) -> Option<(&'static str, &'static str)> {
+    pub fn websocket_conflict(&self) -> Option<(&'static str, &'static str)> {
         let (websockets, others): (Vec<_>, Vec<_>) = self
             .servers
             .iter()
@@ -267,7 +267,7 @@ impl ConnectionSettings {
     }
 
     /// A TLS file or one `tls://` address means TLS for every server, unless `tls.required` is `false`.
-    pub(super) fn requires_tls(&self) -> bool {
+    pub fn requires_tls(&self) -> bool {
         let has_files = self.tls.ca_file.is_some() || self.tls.client_certificate.is_some();
         let has_tls = |server: &String| server_url::has_tls(server);
         let is_implied = has_files || self.servers.iter().any(has_tls);
@@ -363,7 +363,7 @@ pub enum SignIn {
 
 impl SignIn {
     /// Adds a token, if there is one.
-    pub(super) fn with_token(self, token: Option<SecretSource>) -> Self {
+    pub fn with_token(self, token: Option<SecretSource>) -> Self {
         match token {
             None => self,
             Some(token) if self == Self::Anonymous => Self::Token(token),

@@ -21,8 +21,8 @@ use std::time::Duration;
 
 use async_nats::{Request, RequestErrorKind, Subject};
 use bytes::Bytes;
-use futures_util::StreamExt as _;
-use futures_util::stream;
+use futures_util::{StreamExt as _, stream};
+use jetsink_delivery::{Acker, BoxFuture, Confirm, Lease, Settled, Settlement, SettlementKind};
 use tracing::debug;
 
 use super::advisories::advisory::term_reason;
@@ -30,7 +30,6 @@ use super::durable::bind::BoundConsumer;
 use super::durable::cumulative::{Cumulative, Next, Position};
 use super::durable::guard::Lost;
 use super::reply::{self, ACK, IN_PROGRESS, nak};
-use crate::delivery::{Acker, BoxFuture, Confirm, Lease, Settled, Settlement, SettlementKind};
 
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(1);
 /// If the durable is not verified within this time, the settlements count as unconfirmed.
@@ -371,7 +370,7 @@ fn compensate_for_backoff(delay: Duration, backoff: &[u64], reply: &Bytes) -> Du
 
 /// Servers below 2.10.4 confirm a term with a reason and ignore it (measured with 2.9).
 fn supports_term_reasons(version: &str) -> bool {
-    crate::jetstream::api::version(version).is_none_or(|version| version >= (2, 10, 4))
+    jetsink_jetstream::api::version(version).is_none_or(|version| version >= (2, 10, 4))
 }
 
 impl Acker for NatsAcker {

@@ -1,9 +1,9 @@
 //! Errors of connections and requests.
 
-use crate::base::secret::SecretError;
-use crate::diagnostics::{Detail, KnownCause};
-use crate::jetstream::api::Failure;
-use crate::jetstream::preflight::NO_JETSTREAM_REMEDY;
+use jetsink_base::secret::SecretError;
+use jetsink_diagnostics::{Detail, KnownCause};
+use jetsink_jetstream::api::Failure;
+use jetsink_jetstream::preflight::NO_JETSTREAM_REMEDY;
 
 /// Why connecting, binding or reading failed.
 #[derive(Debug, thiserror::Error)]
@@ -63,7 +63,7 @@ pub enum NatsError {
 
 impl NatsError {
     /// Why no server accepts the connection, if that is known.
-    pub(crate) const fn cause(&self) -> Option<KnownCause> {
+    pub const fn cause(&self) -> Option<KnownCause> {
         if let Self::Connect(detail) = self {
             detail.cause()
         } else {
@@ -154,7 +154,7 @@ pub enum ApiError {
 
 impl ApiError {
     /// Whether a restart of the server or an election of a leader explains it.
-    pub(crate) const fn is_transient(&self) -> bool {
+    pub const fn is_transient(&self) -> bool {
         matches!(
             self,
             Self::TimedOut(_) | Self::NoResponders(_) | Self::Server(_) | Self::NoJetStream(_)

@@ -7,12 +7,13 @@
 
 use std::sync::Arc;
 
+use jetsink_jetstream::api::StreamInfo;
+
 use super::Stored;
-use crate::jetstream::api::StreamInfo;
 
 /// The stream that must confirm a publish, as far as it is known.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct PublishTarget {
+pub struct PublishTarget {
     stream: Option<Arc<str>>,
     domain: Option<String>,
 }
@@ -20,7 +21,7 @@ pub(crate) struct PublishTarget {
 /// The proof that the intended stream has confirmed a message. Only [`PublishTarget::verify`] makes
 /// one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Confirmed {
+pub struct Confirmed {
     stream: Arc<str>,
     sequence: u64,
     is_duplicate: bool,
@@ -28,7 +29,7 @@ pub(crate) struct Confirmed {
 
 /// A PubAck that proves nothing about the intended stream.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum WrongStream {
+pub enum WrongStream {
     #[error(
         "stream {found} has stored it as message {sequence}, and not the expected stream {expected}"
     )]
@@ -51,18 +52,18 @@ pub(crate) enum WrongStream {
 
 impl PublishTarget {
     /// `None` accepts any stream, or any domain.
-    pub(crate) fn new(stream: Option<&str>, domain: Option<&str>) -> Self {
+    pub fn new(stream: Option<&str>, domain: Option<&str>) -> Self {
         Self {
             stream: stream.map(Arc::from),
             domain: domain.map(str::to_owned),
         }
     }
 
-    pub(crate) fn of(stream: &StreamInfo) -> Self {
+    pub fn of(stream: &StreamInfo) -> Self {
         Self::new(Some(&stream.config.name), stream.domain.as_deref())
     }
 
-    pub(crate) fn verify(&self, stored: Stored) -> Result<Confirmed, WrongStream> {
+    pub fn verify(&self, stored: Stored) -> Result<Confirmed, WrongStream> {
         let Stored {
             stream,
             sequence,
@@ -97,17 +98,17 @@ impl PublishTarget {
 }
 
 impl Confirmed {
-    pub(crate) fn stream(&self) -> &str {
+    pub fn stream(&self) -> &str {
         &self.stream
     }
 
     /// For a duplicate, the sequence of the first message.
-    pub(crate) const fn sequence(&self) -> u64 {
+    pub const fn sequence(&self) -> u64 {
         self.sequence
     }
 
     /// The stream already had a message with this id.
-    pub(crate) const fn is_duplicate(&self) -> bool {
+    pub const fn is_duplicate(&self) -> bool {
         self.is_duplicate
     }
 }

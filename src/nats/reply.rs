@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use async_nats::Subject;
 use bytes::Bytes;
-
-use crate::base::clock::Timestamp;
-use crate::message::envelope::SourceNames;
+use jetsink_base::clock::Timestamp;
+use jetsink_message::envelope::SourceNames;
 
 pub(super) const ACK: Bytes = Bytes::from_static(b"+ACK");
 pub(super) const IN_PROGRESS: Bytes = Bytes::from_static(b"+WPI");
@@ -32,12 +31,12 @@ pub(super) fn into_bytes(reply: Subject) -> Bytes {
 
 /// The facts in a reply subject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::nats) struct DeliveryFacts {
-    pub(in crate::nats) delivered: u64,
-    pub(in crate::nats) stream_sequence: u64,
-    pub(in crate::nats) consumer_sequence: u64,
-    pub(in crate::nats) stored_at: Timestamp,
-    pub(in crate::nats) pending: u64,
+pub(crate) struct DeliveryFacts {
+    pub(crate) delivered: u64,
+    pub(crate) stream_sequence: u64,
+    pub(crate) consumer_sequence: u64,
+    pub(crate) stored_at: Timestamp,
+    pub(crate) pending: u64,
 }
 
 /// Reads a reply subject of either form:

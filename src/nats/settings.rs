@@ -3,15 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_base::subject::{SubjectError, SubjectPattern};
+use jetsink_base::value::{Checks, ConfigDuration, JsonTexts, Name};
+use jetsink_dead_letter::{LetterSubject, RecordSettings, SubjectToken};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub use super::client::settings::{ConnectionSettings, JetStreamApi, SignIn, TlsSettings};
 pub(crate) use super::partitions::settings::PartitionSettings;
-use crate::base::clock::Timestamp;
-use crate::base::subject::{SubjectError, SubjectPattern};
-use crate::base::value::{Checks, ConfigDuration, JsonTexts, Name};
-use crate::dead_letter::{LetterSubject, RecordSettings, SubjectToken};
 
 /// The stream and its durable consumer. Keys that are not set are not compared when a durable is bound, and take the
 /// server's default when one is created.
@@ -282,17 +281,17 @@ impl ConsumerSettings {
     }
 
     /// Whether the daemon may also create a durable that has existed before.
-    pub(crate) fn may_create_again(&self) -> bool {
+    pub fn may_create_again(&self) -> bool {
         self.may_create() && self.mode != BindMode::CreateForFirstRun
     }
 
     /// Whether a running daemon replaces the deleted durable of an interest stream.
-    pub(crate) fn replaces_deleted(&self) -> bool {
+    pub fn replaces_deleted(&self) -> bool {
         self.may_create_again() && self.on_gone == OnGone::Wait
     }
 
     /// Whether the durable is an application's, so that the pipeline has no sink.
-    pub(crate) fn watches(&self) -> bool {
+    pub fn watches(&self) -> bool {
         self.mode == BindMode::Watch
     }
 
@@ -564,7 +563,7 @@ impl PublisherSettings {
     }
 
     /// The subject that a stream must capture for the dead letters of any durable.
-    pub(crate) fn captured_subjects(&self) -> String {
+    pub fn captured_subjects(&self) -> String {
         if self.subject_tokens.is_empty() {
             self.subject.clone()
         } else {

@@ -5,18 +5,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_delivery::{BoxFuture, OlderStream, Sink, StreamAge, StreamEnd};
+use jetsink_jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds};
+
 use super::Connection;
 use super::stream_history::ServerHistory;
-use crate::base::clock::Timestamp;
-use crate::delivery::{BoxFuture, OlderStream, Sink, StreamAge, StreamEnd};
-use crate::jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds};
 
 /// The clocks of the servers of a cluster can differ by this time.
 const MAX_CLOCK_SKEW: Duration = Duration::from_secs(2);
 
 impl Connection {
     /// Tells the sink about the stream of this durable.
-    pub(crate) async fn describe_stream(
+    pub async fn describe_stream(
         &self,
         sink: &dyn Sink,
         stream: &StreamInfo,
@@ -38,12 +39,7 @@ impl Connection {
     }
 
     /// The same for a command that has not bound the durable.
-    pub(crate) async fn read_and_describe_stream(
-        &self,
-        sink: &dyn Sink,
-        stream: &str,
-        durable: &str,
-    ) {
+    pub async fn read_and_describe_stream(&self, sink: &dyn Sink, stream: &str, durable: &str) {
         if let Ok(info) = self.stream(stream).await {
             let durable = self.api.consumer(stream, durable).await.ok();
             self.describe_stream(sink, &info, durable.as_ref()).await;
@@ -51,7 +47,7 @@ impl Connection {
     }
 
     /// The proof that the stream is older than the server says; `None` if there is none.
-    pub(crate) fn older_than_stated(
+    pub fn older_than_stated(
         &self,
         stream: &StreamInfo,
         durable: Option<&ConsumerInfo>,

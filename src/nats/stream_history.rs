@@ -1,10 +1,11 @@
 //! Reads the end of a stream and the times of its messages, for sinks that order rows by sequence.
 
+use jetsink_base::clock::Timestamp;
+use jetsink_delivery::{BoxFuture, StreamHistory, StreamUnavailable};
+use jetsink_jetstream::api::ConsumerInfo;
+use jetsink_message::envelope::{Headers, Identity};
+
 use super::{ApiError, Connection, StreamReader};
-use crate::base::clock::Timestamp;
-use crate::delivery::{BoxFuture, StreamHistory, StreamUnavailable};
-use crate::jetstream::api::ConsumerInfo;
-use crate::message::envelope::{Headers, Identity};
 
 /// A stream on a server.
 pub(super) struct ServerHistory {

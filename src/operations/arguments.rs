@@ -5,16 +5,17 @@ mod time;
 
 use std::ops::RangeInclusive;
 
-pub(crate) use self::column::ColumnFlag;
-pub(crate) use self::time::{WrittenTime, parse_time};
-use crate::base::reason::ReasonCode;
-use crate::base::subject::{SubjectError, SubjectPattern, is_service};
-use crate::config::nearest;
-use crate::message::expression::{Expression, ExpressionError};
+use jetsink_base::reason::ReasonCode;
+use jetsink_base::subject::{SubjectError, SubjectPattern, is_service};
+use jetsink_config::nearest;
+use jetsink_message::expression::{Expression, ExpressionError};
+
+pub use self::column::ColumnFlag;
+pub use self::time::{WrittenTime, parse_time};
 
 /// Why a value cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ArgumentError {
+pub enum ArgumentError {
     #[error(
         "neither a time such as 2026-11-30, \"2026-11-30 14:00\" or yesterday, nor an age such as 2h \
          or 7d; a time is in UTC unless it ends with an offset such as +01:00"
@@ -49,7 +50,7 @@ pub(crate) enum ArgumentError {
 }
 
 /// Parses a range of sequences: `7`, `7..`, `..9` or `7..9`. Both ends are included.
-pub(crate) fn parse_range(text: &str) -> Result<RangeInclusive<u64>, ArgumentError> {
+pub fn parse_range(text: &str) -> Result<RangeInclusive<u64>, ArgumentError> {
     let number = |text: &str| text.parse::<u64>().map_err(|_| ArgumentError::NotARange);
     let number_or = |text: &str, default| {
         if text.is_empty() {
@@ -74,7 +75,7 @@ pub(crate) fn parse_range(text: &str) -> Result<RangeInclusive<u64>, ArgumentErr
 /// Validates the reason by which dead letters are filtered: a reason code such as
 /// `payload_too_large`, or an error type such as `PolicyViolationError`. Any text with a capital
 /// letter is accepted as an error type.
-pub(crate) fn parse_reason(text: &str) -> Result<String, ArgumentError> {
+pub fn parse_reason(text: &str) -> Result<String, ArgumentError> {
     let codes: Vec<String> = ReasonCode::ALL.iter().map(ToString::to_string).collect();
     if text.contains(char::is_uppercase) || codes.iter().any(|code| code == text) {
         return Ok(text.to_owned());
@@ -87,18 +88,18 @@ pub(crate) fn parse_reason(text: &str) -> Result<String, ArgumentError> {
 }
 
 /// Parses an expression, such as that of `--where`.
-pub(crate) fn parse_expression(text: &str) -> Result<Expression, ArgumentError> {
+pub fn parse_expression(text: &str) -> Result<Expression, ArgumentError> {
     Expression::parse(text).map_err(|error| ArgumentError::Expression { error })
 }
 
 /// Splits `NAME=VALUE` into the header's name and value.
-pub(crate) fn parse_header(text: &str) -> Result<(String, String), ArgumentError> {
+pub fn parse_header(text: &str) -> Result<(String, String), ArgumentError> {
     let (name, value) = text.split_once('=').ok_or(ArgumentError::NotAHeader)?;
     Ok((name.to_owned(), value.to_owned()))
 }
 
 /// Accepts one or more tokens of a subject, provided that none is a wildcard.
-pub(crate) fn parse_literal_tokens(text: &str) -> Result<String, ArgumentError> {
+pub fn parse_literal_tokens(text: &str) -> Result<String, ArgumentError> {
     if !SubjectPattern::parse(text)?.is_literal() {
         return Err(ArgumentError::Wildcard);
     }
@@ -106,7 +107,7 @@ pub(crate) fn parse_literal_tokens(text: &str) -> Result<String, ArgumentError> 
 }
 
 /// Accepts a subject that messages may be published to.
-pub(crate) fn parse_publish_subject(text: &str) -> Result<String, ArgumentError> {
+pub fn parse_publish_subject(text: &str) -> Result<String, ArgumentError> {
     // The body would be a request to the server, which could delete a stream.
     if is_service(text) {
         return Err(ArgumentError::ServiceSubject);

@@ -6,16 +6,15 @@
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
-
-use crate::base::clock::Timestamp;
-use crate::base::error::chain;
-use crate::dead_letter::{Form, Summary};
-use crate::message::envelope::Headers;
-use crate::nats::{
+use jetsink_base::clock::Timestamp;
+use jetsink_base::error::chain;
+use jetsink_dead_letter::{Form, Summary};
+use jetsink_message::envelope::Headers;
+use jetsink_nats::{
     Answer, ApiError, Connection, NatsError, Refused, Requests, SendError, create_stream,
 };
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
 /// One stream for the account, so that permissions can name it.
 pub(crate) const STREAM: &str = "JETSINK_DISCARDS";

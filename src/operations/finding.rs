@@ -1,32 +1,32 @@
 //! The result of checking one message, in the form that `jetsink explain`, `verify` and `test`
 //! print.
 
+use jetsink_base::error::chain;
+use jetsink_base::text::on_one_line;
+use jetsink_delivery::{Rejection, Verdict};
+use jetsink_stages::explain::Finding;
 use serde::Serialize;
 
 use super::preview::PreviewOutcome;
-use crate::base::error::chain;
-use crate::base::text::on_one_line;
-use crate::delivery::{Rejection, Verdict};
-use crate::stages::explain::Finding;
 
 /// The outcome of a check, with the details of the rejection or warning if there is one.
 #[derive(Clone, Serialize)]
-pub(crate) struct FindingReport {
-    pub(crate) result: FindingOutcome,
+pub struct FindingReport {
+    pub result: FindingOutcome,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) stage: Option<&'static str>,
+    pub stage: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) reason: Option<&'static str>,
+    pub reason: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) error_type: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) detail: Option<String>,
+    pub detail: Option<String>,
 }
 
 /// The result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum FindingOutcome {
+pub enum FindingOutcome {
     Passes,
     Warns,
     Fails,
@@ -37,7 +37,7 @@ pub(crate) enum FindingOutcome {
 }
 
 impl FindingOutcome {
-    pub(crate) const fn as_str(self) -> &'static str {
+    pub const fn as_str(self) -> &'static str {
         match self {
             Self::Passes => "passes",
             Self::Warns => "passes with a warning",
@@ -61,7 +61,7 @@ impl FindingReport {
     }
 
     /// Reports that the check could not run, for example because a key or a schema is missing.
-    pub(crate) fn cannot_judge(error: &dyn std::error::Error) -> Self {
+    pub fn cannot_judge(error: &dyn std::error::Error) -> Self {
         Self {
             detail: Some(chain(error)),
             ..Self::new(FindingOutcome::CannotJudge, None)
@@ -69,17 +69,17 @@ impl FindingReport {
     }
 
     /// Reports that the transform's filter skips the message.
-    pub(crate) fn skipped() -> Self {
+    pub fn skipped() -> Self {
         Self::new(FindingOutcome::Skipped, None)
     }
 
     /// Formats the outcome, followed by its reason if there is one.
-    pub(crate) fn on_one_line(&self) -> String {
+    pub fn on_one_line(&self) -> String {
         format!("{}{}", self.result.as_str(), self.because())
     }
 
     /// Formats the reason with a leading colon. Returns an empty string if there is no reason.
-    pub(crate) fn because(&self) -> String {
+    pub fn because(&self) -> String {
         let detail = self.detail.as_deref().map(on_one_line).unwrap_or_default();
         match (self.stage, self.reason, self.error_type) {
             (Some(stage), Some(reason), Some(error_type)) => {

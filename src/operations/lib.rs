@@ -12,7 +12,7 @@
 //! | `replay.rs` | opens a sink for messages that belong to no durable: those of a redrive, a repair or a restore |
 //! | `dead_letters/` | reads, selects, discards, exports and imports dead letters, and creates their stream |
 //! | `redrive/` | sends the originals of dead letters again, and deletes a letter only when its original is confirmed |
-//! | `audit/` | accounts for every message of a range, and repairs. It reads sinks through `sinks/read_back.rs`. |
+//! | `audit/` | accounts for every message of a range, and repairs. It reads sinks through `sinks/contract/read_back.rs`. |
 //! | `export/` | reads a range of a stream without a durable, runs the stages, and writes one file or a pipe |
 //! | `sample.rs` | reads messages of a durable without consuming them |
 //! | `trial/` | tries the rules and paths on such a sample, for `check --connect` |
@@ -25,26 +25,26 @@
 //! | `capacity/` | compares the connections and consumers that a directory needs with the limits of its servers |
 //! | `config_import/` | translates a configuration of nats-sinks |
 
-pub(crate) mod arguments;
-pub(crate) mod audit;
-pub(crate) mod capacity;
-pub(crate) mod cases;
-pub(crate) mod config_import;
-pub(crate) mod dead_letters;
-pub(crate) mod discards;
-pub(crate) mod export;
-pub(crate) mod finding;
-pub(crate) mod message;
+pub mod arguments;
+pub mod audit;
+pub mod capacity;
+pub mod cases;
+pub mod config_import;
+pub mod dead_letters;
+mod discards;
+pub mod export;
+pub mod finding;
+pub mod message;
 mod pacer;
-pub(crate) mod preview;
-pub(crate) mod progress;
-pub(crate) mod redrive;
-pub(crate) mod replay;
-pub(crate) mod restore;
-pub(crate) mod sample;
-pub(crate) mod setup;
-pub(crate) mod signing;
-pub(crate) mod storable_streams;
-pub(crate) mod subject_tables;
-pub(crate) mod trial;
-pub(crate) mod watchable;
+pub mod preview;
+pub mod progress;
+pub mod redrive;
+pub mod replay;
+pub mod restore;
+mod sample;
+pub mod setup;
+pub mod signing;
+pub mod storable_streams;
+pub mod subject_tables;
+pub mod trial;
+pub mod watchable;

@@ -4,28 +4,27 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-
-use crate::base::clock::Timestamp;
-use crate::message::envelope::{
+use jetsink_base::clock::Timestamp;
+use jetsink_message::envelope::{
     Body, Envelope, HeaderBlockError, Headers, SharedMetadata, SourceNames,
 };
-use crate::nats::StreamMessage;
+use jetsink_nats::StreamMessage;
 
 /// A message before the checks, or before it is published.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct OperationMessage {
-    pub(crate) subject: String,
-    pub(crate) headers: Headers,
-    pub(crate) payload: Bytes,
+pub struct OperationMessage {
+    pub subject: String,
+    pub headers: Headers,
+    pub payload: Bytes,
     /// When the stream stored the message. This decides which signature keys are valid for it.
-    pub(crate) stored_at: Timestamp,
+    pub stored_at: Timestamp,
     /// Its sequence, if it comes from a stream.
-    pub(crate) stream_sequence: u64,
+    pub stream_sequence: u64,
 }
 
 impl OperationMessage {
     /// Converts a message that was read from a stream. Fails if its headers are malformed.
-    pub(crate) fn stored(stored: StreamMessage) -> Result<Self, HeaderBlockError> {
+    pub fn stored(stored: StreamMessage) -> Result<Self, HeaderBlockError> {
         Ok(Self {
             headers: stored.readable_headers()?,
             subject: stored.subject,
@@ -36,7 +35,7 @@ impl OperationMessage {
     }
 
     /// The message as if it had been delivered for the first time.
-    pub(crate) fn envelope(&self, source: Arc<SourceNames>) -> Envelope {
+    pub fn envelope(&self, source: Arc<SourceNames>) -> Envelope {
         Envelope {
             subject: self.subject.clone(),
             headers: self.headers.clone(),

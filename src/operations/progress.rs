@@ -2,7 +2,7 @@
 //! the console keeps a transcript.
 
 /// Receives the phases and notes of one operation. At most one phase runs at a time.
-pub(crate) trait ProgressReporter: Send + Sync {
+pub trait ProgressReporter: Send + Sync {
     /// Begins a phase, such as "reading the stream", and ends the previous phase.
     fn begin(&self, phase: &'static str, total: Option<u64>);
 

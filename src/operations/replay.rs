@@ -6,20 +6,19 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::clock::SystemClock;
+use jetsink_base::error::chain;
+use jetsink_config::Settings;
+use jetsink_delivery::{BoxFuture, Gate, OlderStream, Order, Sink, StreamAge, StreamEnd};
+use jetsink_diagnostics::{NotReady, ROWS_SET_BACK};
+use jetsink_message::envelope::SourceNames;
+use jetsink_nats::Connection;
+use jetsink_pipeline::{OpenSinkError, open_sink};
+use jetsink_runner::{DeliverySettings, FailurePolicy, Ports, Replay};
+use jetsink_sinks_contract::{LateMessageRisk, OpenError};
+use jetsink_telemetry::{Health, Metrics};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
-
-use crate::base::clock::SystemClock;
-use crate::base::error::chain;
-use crate::config::Settings;
-use crate::delivery::{BoxFuture, Gate, OlderStream, Order, Sink, StreamAge, StreamEnd};
-use crate::diagnostics::{NotReady, ROWS_SET_BACK};
-use crate::message::envelope::SourceNames;
-use crate::nats::Connection;
-use crate::pipeline::{OpenSinkError, open_sink};
-use crate::runner::{DeliverySettings, FailurePolicy, Ports, Replay};
-use crate::sinks::{LateMessageRisk, OpenError};
-use crate::telemetry::{Health, Metrics};
 
 /// How long a redrive or a restore retries a sink that is down, or that a daemon has locked.
 const REDRIVE_OPEN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -44,7 +43,7 @@ pub(crate) enum ReplayPurpose {
 
 /// Why no replay can begin.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ReplayError {
+pub enum ReplayError {
     /// A daemon writes to the destination.
     #[error("{0}")]
     Locked(String),
@@ -129,7 +128,7 @@ impl OpenReplay {
 }
 
 /// Returns the warning for a `command`, such as "a repair", whose late messages can undo newer ones.
-pub(crate) fn order_warning(settings: &Settings, command: &str) -> Option<String> {
+pub fn order_warning(settings: &Settings, command: &str) -> Option<String> {
     let risk = settings.sink.table_outline()?.late_message_risk()?;
     Some(describe_late_messages(risk, command))
 }

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use tokio::time::timeout;
-
-use crate::base::subject::{partition_of, without_partition};
-use crate::nats::{
+use jetsink_base::subject::{partition_of, without_partition};
+use jetsink_nats::{
     Connection, NatsError, SearchOrder, StreamMessage, StreamPages, StreamScanner, StreamSearch,
 };
+use tokio::time::timeout;
 
 /// The messages are sorted in groups of about this size.
 const SORTED_BYTES: usize = 8 << 20;

@@ -2,30 +2,31 @@
 
 use std::path::Path;
 
-use super::message::OperationMessage;
-use crate::base::input::expand_home;
-use crate::base::reason::ReasonCode;
-use crate::base::secret::{SecretError, SecretSource};
-use crate::message::envelope::{Envelope, Metadata, SourceNames};
-use crate::stages::GateSettings;
-use crate::stages::authenticity::{
+use jetsink_base::input::expand_home;
+use jetsink_base::reason::ReasonCode;
+use jetsink_base::secret::{SecretError, SecretSource};
+use jetsink_message::envelope::{Envelope, Metadata, SourceNames};
+use jetsink_stages::GateSettings;
+use jetsink_stages::authenticity::{
     Authenticity, AuthenticitySettings, KeyError, SignatureRule, SigningInput, SigningKey,
     signed_bytes as bytes_of,
 };
-use crate::stages::explain::read_metadata;
+use jetsink_stages::explain::read_metadata;
+
+use super::message::OperationMessage;
 
 /// The key that signs a message.
 #[derive(Clone, Debug)]
-pub(crate) struct SigningKeySource {
+pub struct SigningKeySource {
     /// Where the private or shared key is read from.
-    pub(crate) source: SecretSource,
+    pub source: SecretSource,
     /// The key id in the signature.
-    pub(crate) key_id: String,
+    pub key_id: String,
 }
 
 /// Why a message cannot be signed. These texts never show a key.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum SignError {
+pub enum SignError {
     #[error("no key is given; add --key-file, --key-env or --key-credential")]
     NoKey,
     #[error("no rule for signatures applies to the subject, so the message needs no signature")]
@@ -50,7 +51,7 @@ pub(crate) enum SignError {
 
 impl SigningKeySource {
     /// Takes the path of the key file as relative to the directory of `file`.
-    pub(crate) fn beside(mut self, file: &Path) -> Self {
+    pub fn beside(mut self, file: &Path) -> Self {
         if let SecretSource::File(path) = &mut self.source {
             *path = file.with_file_name("").join(expand_home(path));
         }
@@ -59,7 +60,7 @@ impl SigningKeySource {
 }
 
 /// Appends the three headers of a signature, as the rule for the subject asks.
-pub(crate) fn sign_message(
+pub fn sign_message(
     message: &mut OperationMessage,
     gate: &GateSettings,
     with: &SigningKeySource,
@@ -98,7 +99,7 @@ pub(crate) fn sign_message(
 /// Returns the bytes that a signature of this message covers. They include the key id from the
 /// message's header, or else the rule's first key id. Returns `None` if no rule asks for a
 /// signature.
-pub(crate) fn signed_bytes(gate: &GateSettings, envelope: &Envelope) -> Option<Vec<u8>> {
+pub fn signed_bytes(gate: &GateSettings, envelope: &Envelope) -> Option<Vec<u8>> {
     let (settings, rule) = rule_for(gate, &envelope.subject).ok()?;
     let named = envelope
         .headers

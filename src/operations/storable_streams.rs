@@ -1,24 +1,24 @@
 //! Chooses the streams that get a pipeline, for `jetsink init --stream '*'`.
 
+use jetsink_base::subject::SubjectPattern;
+use jetsink_jetstream::api::StreamConfig;
+use jetsink_nats::{Connection, NatsError, stream_configuration, stream_names};
 use serde::Deserialize;
 
 use super::discards;
-use crate::base::subject::SubjectPattern;
-use crate::jetstream::api::StreamConfig;
-use crate::nats::{Connection, NatsError, stream_configuration, stream_names};
 
 /// A stream of the account.
 #[derive(Debug, Deserialize)]
-pub(crate) struct ListedStream {
+pub struct ListedStream {
     #[serde(flatten)]
-    pub(crate) config: StreamConfig,
+    pub config: StreamConfig,
     #[serde(default)]
     description: String,
 }
 
 /// Why a stream gets no pipeline.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum StreamExclusion {
+pub enum StreamExclusion {
     #[error("it belongs to jetsink")]
     OfJetsink,
     #[error("it takes the dead letters of these pipelines")]
@@ -36,19 +36,19 @@ pub(crate) enum StreamExclusion {
 }
 
 /// The streams of the account, and what the user asks of them.
-pub(crate) struct StreamChoice<'a> {
-    pub(crate) streams: &'a [ListedStream],
+pub struct StreamChoice<'a> {
+    pub streams: &'a [ListedStream],
     /// A name in which `*` stands for any text.
-    pub(crate) pattern: &'a str,
+    pub pattern: &'a str,
     /// The subject filters of each pipeline.
-    pub(crate) filters: &'a [String],
-    pub(crate) dead_letter_stream: &'a str,
+    pub filters: &'a [String],
+    pub dead_letter_stream: &'a str,
     /// The stream of this account into which the pipelines write.
-    pub(crate) destination: Option<&'a str>,
+    pub destination: Option<&'a str>,
 }
 
 /// All streams, by name.
-pub(crate) async fn list(connection: &Connection) -> Result<Vec<ListedStream>, NatsError> {
+pub async fn list(connection: &Connection) -> Result<Vec<ListedStream>, NatsError> {
     let mut names = stream_names(connection).await?;
     names.sort();
     let mut streams = Vec::new();
@@ -65,7 +65,7 @@ pub(crate) async fn list(connection: &Connection) -> Result<Vec<ListedStream>, N
 
 impl ListedStream {
     /// Returns notes for the user about surprising effects of a pipeline on this stream.
-    pub(crate) fn notes(&self) -> Vec<String> {
+    pub fn notes(&self) -> Vec<String> {
         let StreamConfig {
             name,
             sources,
@@ -116,7 +116,7 @@ impl ListedStream {
 
 impl StreamChoice<'_> {
     /// The streams whose names match the pattern.
-    pub(crate) fn matching(&self) -> impl Iterator<Item = &ListedStream> {
+    pub fn matching(&self) -> impl Iterator<Item = &ListedStream> {
         self.streams
             .iter()
             .filter(|stream| matches(self.pattern, &stream.config.name))
@@ -124,7 +124,7 @@ impl StreamChoice<'_> {
 
     /// Returns why the stream gets no pipeline, or `None` if it gets one. A mirror is excluded if
     /// its origin gets a pipeline, which stores the same messages.
-    pub(crate) fn exclusion(&self, stream: &ListedStream) -> Option<StreamExclusion> {
+    pub fn exclusion(&self, stream: &ListedStream) -> Option<StreamExclusion> {
         self.own_exclusion(stream).or_else(|| {
             let mirror = stream
                 .config

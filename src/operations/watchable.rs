@@ -5,11 +5,11 @@
 
 use std::time::Duration;
 
-use crate::base::text::shell_word;
-use crate::diagnostics::Finding;
-use crate::jetstream::api::ConsumerInfo;
-use crate::jetstream::preflight::{FetchResult, never_exhausts, unwatchable};
-use crate::nats::{
+use jetsink_base::text::shell_word;
+use jetsink_diagnostics::Finding;
+use jetsink_jetstream::api::ConsumerInfo;
+use jetsink_jetstream::preflight::{FetchResult, never_exhausts, unwatchable};
+use jetsink_nats::{
     Connection, FactsReader, NatsError, advisory_durable, advisory_subjects, find_capturing_stream,
     stream_names,
 };
@@ -23,15 +23,15 @@ const SYSTEM_STREAMS: [(&str, &str); 3] = [
 ];
 
 /// A consumer, and whether jetsink can watch it.
-pub(crate) struct WatchCandidate {
-    pub(crate) stream: String,
-    pub(crate) durable: String,
-    pub(crate) suitability: Suitability,
+pub struct WatchCandidate {
+    pub stream: String,
+    pub durable: String,
+    pub suitability: Suitability,
     /// Some configuration of jetsink has a reader for the advisories of this consumer.
-    pub(crate) has_reader: bool,
+    pub has_reader: bool,
 }
 
-pub(crate) enum Suitability {
+pub enum Suitability {
     /// It can be watched. The finding says which failures would get no dead letter.
     Watchable(Option<Finding>),
     /// It is left out, for this reason.
@@ -41,7 +41,7 @@ pub(crate) enum Suitability {
 }
 
 /// Lists the consumers of one stream, or of all streams, and whether each can be watched.
-pub(crate) async fn list(
+pub async fn list(
     connection: &Connection,
     request_timeout: Duration,
     stream: Option<&str>,

@@ -1,13 +1,13 @@
 //! Reports why a durable cannot be read or bound, and decides whether the pipeline must end.
 
+use jetsink_base::error::chain;
+use jetsink_config::Settings;
+use jetsink_diagnostics::{Detail, NotReady, Warning};
+use jetsink_nats::{NatsError, OnGone};
+use jetsink_telemetry::{Health, Metrics};
 use tracing::{error, info};
 
 use super::state::PipelineError;
-use crate::base::error::chain;
-use crate::config::Settings;
-use crate::diagnostics::{Detail, NotReady, Warning};
-use crate::nats::{NatsError, OnGone};
-use crate::telemetry::{Health, Metrics};
 
 /// The reasons that describe the durable. Without a binding, nothing else would end them.
 const ABOUT_THE_DURABLE: [NotReady; 5] = [

@@ -7,6 +7,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join;
+use jetsink_config::Settings;
+use jetsink_delivery::{BoxFuture, DeadLetterPublisher, Sink};
+use jetsink_disposition::{Death, LeftBehind};
+use jetsink_jetstream::api::limit;
+use jetsink_jetstream::preflight::may_drop_large_redeliveries;
+use jetsink_nats::{
+    AdvisoryMemory, AdvisoryReader, AwaitedPublisher, BindPlan, BoundConsumer, Connection,
+    ConsumerSettings, IsolatingSource, LetterEncryption, NatsAcker, NatsError, NatsPublisher,
+    NoDeadLetters, Observer, OwnPulls, PullSettings, Quarantine, SharedPolls, StreamCreator,
+    Watched, advisory_durable, bind,
+};
+use jetsink_runner::{Binding, Durable, max_pull_messages};
+use jetsink_sinks_contract::DestinationCheck;
+use jetsink_stages::Gate;
+use jetsink_telemetry::{Health, Metrics};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -18,21 +33,6 @@ use super::comparison::Comparison;
 use super::observer::ConnectionObserver;
 use super::open_sink;
 use super::preflight::{self, wanted_ack_pending};
-use crate::config::Settings;
-use crate::delivery::{BoxFuture, DeadLetterPublisher, Sink};
-use crate::disposition::{Death, LeftBehind};
-use crate::jetstream::api::limit;
-use crate::jetstream::preflight::may_drop_large_redeliveries;
-use crate::nats::{
-    AdvisoryMemory, AdvisoryReader, AwaitedPublisher, BindPlan, BoundConsumer, Connection,
-    ConsumerSettings, IsolatingSource, LetterEncryption, NatsAcker, NatsError, NatsPublisher,
-    NoDeadLetters, Observer, OwnPulls, PullSettings, Quarantine, SharedPolls, StreamCreator,
-    Watched, advisory_durable, bind,
-};
-use crate::runner::{Binding, Durable, max_pull_messages};
-use crate::sinks::DestinationCheck;
-use crate::stages::Gate;
-use crate::telemetry::{Health, Metrics};
 
 /// How long the connection, and then the sink, can take to close. With the default of 25 s for
 /// `delivery.shutdown_timeout` the stop stays below the 30 s that Kubernetes gives.

@@ -6,6 +6,14 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::backoff::{Backoff, Rng};
+use jetsink_config::Settings;
+use jetsink_delivery::SourceError;
+use jetsink_diagnostics::{NotReady, RemedyContext};
+use jetsink_jetstream::api::limit;
+use jetsink_nats::{BoundConsumer, DurableStopNotes, NatsError, OnGone};
+use jetsink_runner::{BackfillEnd, Ended, RunError, Runner};
+use jetsink_telemetry::{Health, Metrics};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -19,14 +27,6 @@ use super::lost_interest::LostInterest;
 use super::state::{PipelineError, State};
 use super::stream_watch::StreamWatch;
 use super::watcher;
-use crate::base::backoff::{Backoff, Rng};
-use crate::config::Settings;
-use crate::delivery::SourceError;
-use crate::diagnostics::{NotReady, RemedyContext};
-use crate::jetstream::api::limit;
-use crate::nats::{BoundConsumer, DurableStopNotes, NatsError, OnGone};
-use crate::runner::{BackfillEnd, Ended, RunError, Runner};
-use crate::telemetry::{Health, Metrics};
 
 /// After a binding that lasted this long, the delays start from the shortest again.
 const BACKOFF_RESET_INTERVAL: Duration = Duration::from_secs(60);

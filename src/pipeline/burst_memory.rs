@@ -1,7 +1,7 @@
 //! Returns the memory of a burst to the system. The allocator does that by itself only while a
 //! thread allocates, so an idle pipeline would keep its peak (adr/0018).
 
-use crate::telemetry::Metrics;
+use jetsink_telemetry::Metrics;
 
 /// This many messages or bytes make a burst. Less work leaves too little memory to collect.
 const BURST_MESSAGES: u64 = 1000;

@@ -4,6 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::backoff::{Backoff, Rng};
+use jetsink_config::Settings;
+use jetsink_diagnostics::NotReady;
+use jetsink_nats::{Connection, NatsError, SharedPolls};
+use jetsink_sinks_contract::sql::checked::CheckedSink;
+use jetsink_telemetry::{Health, Metrics};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tracing::{error, warn};
@@ -14,12 +20,6 @@ use super::binder::{CLOSE_TIMEOUT, connect, observer};
 use super::changes::{LedgerAudit, RecordKeeper, Refusal, Verdict};
 use super::open_sink::{SinkFailures, report_refusal};
 use super::state::PipelineError;
-use crate::base::backoff::{Backoff, Rng};
-use crate::config::Settings;
-use crate::diagnostics::NotReady;
-use crate::nats::{Connection, NatsError, SharedPolls};
-use crate::sinks::table::checked::CheckedSink;
-use crate::telemetry::{Health, Metrics};
 
 const MAX_DELAY: Duration = Duration::from_secs(10);
 /// A review can wait for several servers in turn, and a restart by a liveness probe would not help.

@@ -4,19 +4,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::activity::QuietSleep;
+use jetsink_base::clock::{Clock as _, SystemClock, Timestamp};
+use jetsink_delivery::{Sink, SinkNotice};
+use jetsink_diagnostics::{Code, Finding, Level, Warning};
+use jetsink_jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds};
+use jetsink_jetstream::preflight::{new_destination, wrong_transform};
+use jetsink_nats::BoundConsumer;
+use jetsink_telemetry::{Health, Metrics, Role};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use super::backfill::Backfill;
 use super::changes::RecordKeeper;
-use crate::base::activity::QuietSleep;
-use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::delivery::{Sink, SinkNotice};
-use crate::diagnostics::{Code, Finding, Level, Warning};
-use crate::jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds};
-use crate::jetstream::preflight::{new_destination, wrong_transform};
-use crate::nats::BoundConsumer;
-use crate::telemetry::{Health, Metrics, Role};
 
 /// How often the sink is asked for its notices.
 const NOTICE_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,17 +1,18 @@
 //! Creates a durable without running its pipeline.
 
+use jetsink_config::Settings;
+use jetsink_nats::{BindPlan, Connection, NatsError, bind};
+
 use super::changes::with_record;
 use super::open_sink::check_sink;
 use super::preflight::{check_before_binding, wanted_ack_pending};
-use crate::config::Settings;
-use crate::nats::{BindPlan, Connection, NatsError, bind};
 
 /// Creates the durable if a pipeline with these settings would do so at its start. Returns false
 /// if somebody else was faster.
 ///
 /// # Errors
 /// Why that pipeline would not start.
-pub(crate) async fn create_durable(
+pub async fn create_durable(
     connection: &Connection,
     settings: &Settings,
 ) -> Result<bool, NatsError> {

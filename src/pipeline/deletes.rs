@@ -1,6 +1,6 @@
 //! Whether the open sink can take the deletes of a transform.
 
-use crate::config::Settings;
+use jetsink_config::Settings;
 
 /// What the sink does with a message that the transform has marked as a delete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,13 +7,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_config::Settings;
+use jetsink_diagnostics::Warning;
+use jetsink_jetstream::watch::Census;
+use jetsink_nats::{BoundConsumer, FactsReader};
+use jetsink_telemetry::{Health, Metrics};
 use tokio::time::sleep;
-
-use crate::config::Settings;
-use crate::diagnostics::Warning;
-use crate::jetstream::watch::Census;
-use crate::nats::{BoundConsumer, FactsReader};
-use crate::telemetry::{Health, Metrics};
 
 /// A list of consumers is expensive in a cluster, so it is read at every sixth watch interval.
 const WATCH_INTERVALS_PER_POLL: u32 = 6;

@@ -5,7 +5,7 @@
 //!
 //! | file | what it does |
 //! |---|---|
-//! | `mod.rs`, `state.rs` | `Pipeline`; its states and errors |
+//! | `lib.rs`, `state.rs` | `Pipeline`; its states and errors |
 //! | `task.rs`, `clearance.rs`, `open_sink.rs` | the task of a running pipeline: waits until nothing refuses or holds it, opens the sink, runs the binding loop, closes the sink; discards the data keys of encryption each minute |
 //! | `setup_problem.rs`, `table_advice.rs` | tell a wrong set-up of a database from an outage, and word its repair |
 //! | `binding_loop.rs`, `bind_failure.rs` | run the runner on one binding after another, and decide when the pipeline must end |
@@ -26,7 +26,7 @@ mod bind_failure;
 mod binder;
 mod binding_loop;
 mod burst_memory;
-pub(crate) mod changes;
+pub mod changes;
 mod clearance;
 mod comparison;
 mod creation;
@@ -34,7 +34,7 @@ mod deletes;
 mod interest_watch;
 mod loops;
 mod lost_interest;
-pub(crate) mod memory;
+pub mod memory;
 mod observer;
 mod open_sink;
 mod preflight;
@@ -50,31 +50,31 @@ mod watcher;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_config::{Loaded, Settings};
+use jetsink_nats::{
+    Connection, NatsError, OnGone, OwnPulls, PollGroups, SharedPolls, apply_context,
+};
+use jetsink_runner::Turns;
+use jetsink_stages::encryption::EncryptionSettings;
+use jetsink_stages::{Gate, GateError};
+use jetsink_telemetry::{Health, Metrics, Spans};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info};
 
-pub(crate) use self::backfill::{Backfill, Outcome, Report, StreamEnds, Until};
+pub use self::backfill::{Backfill, Outcome, Report, StreamEnds, Until};
 use self::binder::{CLOSE_TIMEOUT, LetterStreamCreation};
 use self::changes::{LedgerAudit, RecordKeeper, Refusal};
-pub(crate) use self::creation::create_durable;
+pub use self::creation::create_durable;
 use self::deletes::Deletes;
-pub(crate) use self::loops::review_loops;
-pub(crate) use self::open_sink::{OpenSinkError, check_sink, open_sink, sink_of};
-pub(crate) use self::preflight::{adapt_remedies, plan, wanted_ack_pending};
-pub(crate) use self::rule_watch::{filters_in_effect, reach, review_rules};
+pub use self::loops::review_loops;
+pub use self::open_sink::{OpenSinkError, check_sink, open_sink, sink_of};
+pub use self::preflight::{adapt_remedies, plan, wanted_ack_pending};
+pub use self::rule_watch::{filters_in_effect, reach, review_rules};
 pub use self::state::{PipelineError, State};
-pub(crate) use self::table_advice::proposal_advice;
+pub use self::table_advice::proposal_advice;
 use self::task::Task;
-use crate::config::{Loaded, Settings};
-use crate::nats::{
-    Connection, NatsError, OnGone, OwnPulls, PollGroups, SharedPolls, apply_context,
-};
-use crate::runner::Turns;
-use crate::stages::encryption::EncryptionSettings;
-use crate::stages::{Gate, GateError};
-use crate::telemetry::{Health, Metrics, Spans};
 
 /// The sections and keys that [`Pipeline::reload`] replaces.
 const RELOADABLE: [&str; 8] = [
@@ -106,7 +106,7 @@ pub enum SetupError {
 
 /// Why new settings must not take the place of those of a pipeline.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum SuccessorError {
+pub enum SuccessorError {
     #[error(transparent)]
     Unusable(#[from] SetupError),
     #[error("{}", .0.on_one_line())]
@@ -209,14 +209,14 @@ impl Pipeline {
 
     /// Makes the pipeline take turns with the others of its process while it is on probation after
     /// a crash, so that another crash can be attributed. Call it before [`start`](Self::start).
-    pub(crate) fn take_turns(&mut self, turns: Turns) {
+    pub fn take_turns(&mut self, turns: Turns) {
         if let Some(task) = &mut self.task {
             task.turns = Some(turns);
         }
     }
 
     /// Makes the pipeline count its open pulls there. Call it before [`start`](Self::start).
-    pub(crate) fn count_pulls_in(&mut self, own_pulls: OwnPulls) {
+    pub fn count_pulls_in(&mut self, own_pulls: OwnPulls) {
         if let Some(task) = &mut self.task {
             task.own_pulls = own_pulls;
         }
@@ -224,7 +224,7 @@ impl Pipeline {
 
     /// Makes the pipeline share polls with the others that have its server and credentials. Call it
     /// before [`start`](Self::start).
-    pub(crate) fn share_polls(&mut self, groups: &PollGroups) {
+    pub fn share_polls(&mut self, groups: &PollGroups) {
         if let Some(task) = &mut self.task {
             task.shared_polls = groups.join(&task.settings.connection);
         }
@@ -232,7 +232,7 @@ impl Pipeline {
 
     /// Makes the pipeline begin with this connection, which was opened with its settings and on its
     /// runtime. Call it before [`start`](Self::start).
-    pub(crate) fn continue_on(&mut self, connection: Option<Connection>) {
+    pub fn continue_on(&mut self, connection: Option<Connection>) {
         if let Some(task) = &mut self.task {
             task.connection = connection;
         }
@@ -240,7 +240,7 @@ impl Pipeline {
 
     /// Makes the pipeline run this audit before its first pull. Call it before
     /// [`start`](Self::start).
-    pub(crate) fn audit_at_start(&mut self, audit: LedgerAudit) {
+    pub fn audit_at_start(&mut self, audit: LedgerAudit) {
         if let Some(task) = &mut self.task {
             task.start_audit = Some(audit);
         }
@@ -248,14 +248,14 @@ impl Pipeline {
 
     /// Makes the pipeline create the dead-letter stream that it awaits, at its first rejection. Call
     /// it before [`start`](Self::start).
-    pub(crate) fn create_letter_stream_by(&mut self, creation: LetterStreamCreation) {
+    pub fn create_letter_stream_by(&mut self, creation: LetterStreamCreation) {
         if let Some(task) = &mut self.task {
             task.letter_stream_creation = Some(creation);
         }
     }
 
     /// Makes the pipeline stop by itself at the end of `backfill`, if there is one.
-    pub(crate) fn with_backfill(mut self, backfill: Option<Backfill>) -> Self {
+    pub fn with_backfill(mut self, backfill: Option<Backfill>) -> Self {
         if let (Some(task), Some(backfill)) = (&mut self.task, backfill) {
             // The sequences of the range mean nothing in a stream that is created again.
             task.settings.consumer.on_gone = OnGone::Exit;
@@ -323,7 +323,7 @@ impl Pipeline {
 
     /// Waits for a response from the task of the pipeline, so it hangs as long as that task does.
     /// Returns false if the task has ended.
-    pub(crate) async fn ping(&self) -> bool {
+    pub async fn ping(&self) -> bool {
         let (ping, response) = oneshot::channel();
         self.pings.send(ping).await.is_ok() && response.await.is_ok()
     }
@@ -333,7 +333,7 @@ impl Pipeline {
     ///
     /// # Errors
     /// See [`SuccessorError`].
-    pub(crate) fn check_successor(&self, new: &Settings) -> Result<(), SuccessorError> {
+    pub fn check_successor(&self, new: &Settings) -> Result<(), SuccessorError> {
         check_offline(new)?;
         self.record
             .check_reload(new)
@@ -346,7 +346,7 @@ impl Pipeline {
     ///
     /// # Errors
     /// The new checks cannot be used. Nothing has changed.
-    pub(crate) fn reload(&self, settings: &Settings) -> Result<(), GateError> {
+    pub fn reload(&self, settings: &Settings) -> Result<(), GateError> {
         self.gate.replace(settings.gate.clone())?;
         self.record.note_reload(settings);
         rule_watch::log_flaws(settings);
@@ -358,7 +358,7 @@ impl Pipeline {
     }
 
     /// The ids of the keys that the authenticity rules use now.
-    pub(crate) fn key_ids(&self) -> Vec<String> {
+    pub fn key_ids(&self) -> Vec<String> {
         self.gate.key_ids()
     }
 }
@@ -370,7 +370,7 @@ impl Drop for Pipeline {
 }
 
 /// The changed keys that [`Pipeline::reload`] cannot apply.
-pub(crate) fn keys_needing_restart(old: &Loaded, new: &Loaded) -> Vec<String> {
+pub fn keys_needing_restart(old: &Loaded, new: &Loaded) -> Vec<String> {
     let mut keys = old.effective.changed_with_secrets(&new.effective);
     keys.retain(|key| !is_in(&RELOADABLE, key) && !is_of_process(key));
     // A sink learns whether it gets deletes when it is opened.
@@ -390,7 +390,7 @@ pub(crate) fn keys_needing_restart(old: &Loaded, new: &Loaded) -> Vec<String> {
 }
 
 /// Whether this key belongs to the process, and not to a pipeline.
-pub(crate) fn is_of_process(key: &str) -> bool {
+pub fn is_of_process(key: &str) -> bool {
     is_in(&["admin", "logging"], key)
 }
 
@@ -399,7 +399,7 @@ fn is_in(sections: &[&str], key: &str) -> bool {
 }
 
 /// Reads the files that [`Pipeline::new`] would read, so it blocks.
-pub(crate) fn check_offline(settings: &Settings) -> Result<(), SetupError> {
+pub fn check_offline(settings: &Settings) -> Result<(), SetupError> {
     if let Some(context) = &settings.context {
         apply_context(context, &mut settings.connection.clone())?;
     }
@@ -408,7 +408,7 @@ pub(crate) fn check_offline(settings: &Settings) -> Result<(), SetupError> {
 }
 
 /// The longest time that a stop takes: for the messages, then the connection, then the sink.
-pub(crate) fn longest_stop(settings: &Settings) -> Duration {
+pub fn longest_stop(settings: &Settings) -> Duration {
     let closing = 2 * CLOSE_TIMEOUT;
     settings.delivery.shutdown_timeout.saturating_add(closing)
 }

@@ -3,23 +3,25 @@
 
 use std::time::Duration;
 
+use jetsink_base::subject::SubjectPattern;
+use jetsink_base::text::shell_word;
+use jetsink_config::Settings;
+use jetsink_delivery::BoxFuture;
+use jetsink_diagnostics::Finding;
+use jetsink_jetstream::api::{ConsumerInfo, StreamInfo};
+use jetsink_message::envelope::SourceNames;
+use jetsink_nats::Connection;
+use jetsink_sinks_contract::CopyRoute;
+use jetsink_sinks_contract::abilities::MqttSessions;
 use tokio::time::timeout;
 
 use super::changes::{Harm, HarmKind, Refusal};
-use crate::base::subject::SubjectPattern;
-use crate::base::text::shell_word;
-use crate::config::Settings;
-use crate::diagnostics::Finding;
-use crate::jetstream::api::{ConsumerInfo, StreamInfo};
-use crate::message::envelope::SourceNames;
-use crate::nats::Connection;
-use crate::sinks::CopyRoute;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The findings about the way of the sink's messages. `copies` and `may_be_gateway` are what the sink
 /// has seen at its destination.
-pub(crate) async fn review_loops(
+pub async fn review_loops(
     connection: &Connection,
     settings: &Settings,
     (stream, durable): (Option<&StreamInfo>, Option<&ConsumerInfo>),
@@ -69,11 +71,21 @@ async fn gateway_loop(
         .collect();
     let reachable = Vec::from_iter(super::reach(settings, Some(stream), None).patterns());
     let source = SourceNames::shared(&consumer.stream, &consumer.durable);
+    let sessions = OwnGateway(connection);
     let is_own_gateway = timeout(
         PROBE_TIMEOUT,
-        publisher.leads_back(connection, &source, &reachable, &captured),
+        publisher.leads_back(&sessions, &source, &reachable, &captured),
     );
     (is_own_gateway.await == Ok(true)).then(|| describe_gateway(settings, &captured))
+}
+
+/// The MQTT gateway of the server that the pipeline reads from.
+struct OwnGateway<'a>(&'a Connection);
+
+impl MqttSessions for OwnGateway<'_> {
+    fn has_session<'a>(&'a self, client_id: &'a str) -> BoxFuture<'a, bool> {
+        Box::pin(self.0.has_mqtt_session(client_id))
+    }
 }
 
 fn describe_gateway(settings: &Settings, captured: &[SubjectPattern]) -> Harm {

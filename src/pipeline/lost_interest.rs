@@ -5,12 +5,11 @@
 
 use std::time::Duration;
 
+use jetsink_config::Settings;
+use jetsink_diagnostics::Warning;
+use jetsink_nats::{ApiError, Connection};
+use jetsink_telemetry::Health;
 use tokio::time::timeout;
-
-use crate::config::Settings;
-use crate::diagnostics::Warning;
-use crate::nats::{ApiError, Connection};
-use crate::telemetry::Health;
 
 /// Tells this cause of `publishes_vanish` from the others.
 const CAUSE: &str = "deleted durable";

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::config::Settings;
+use jetsink_config::Settings;
 
 /// The program, its threads and the caches of the allocator.
 const PROCESS_BYTES: usize = 96 << 20;
@@ -15,7 +15,7 @@ const IDLE_PIPELINE_BYTES: usize = 896 << 10;
 const IDLE_PROCESS_BYTES: usize = 48 << 20;
 
 /// The bytes of messages that a pipeline can have in memory.
-pub(crate) const fn of_messages(settings: &Settings) -> usize {
+pub const fn of_messages(settings: &Settings) -> usize {
     let delivery = &settings.delivery;
     let batches = delivery
         .batch_bytes
@@ -24,7 +24,7 @@ pub(crate) const fn of_messages(settings: &Settings) -> usize {
 }
 
 /// The memory of a daemon while the pipelines of these configuration files have no messages.
-pub(crate) fn while_idle<'a>(files: impl Iterator<Item = &'a Settings>) -> usize {
+pub fn while_idle<'a>(files: impl Iterator<Item = &'a Settings>) -> usize {
     files
         .map(|settings| pipelines_of(settings).saturating_mul(IDLE_PIPELINE_BYTES))
         .fold(IDLE_PROCESS_BYTES, usize::saturating_add)
@@ -40,20 +40,20 @@ fn pipelines_of(settings: &Settings) -> usize {
     usize::try_from(count.div_ceil(daemons.max(1))).unwrap_or(usize::MAX)
 }
 
-pub(crate) fn in_mebibytes(bytes: usize) -> String {
+pub fn in_mebibytes(bytes: usize) -> String {
     format!("{} MiB", bytes.div_ceil(1 << 20))
 }
 
 /// The memory of a daemon while all of its pipelines catch up on large messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Peak {
-    pub(crate) bytes: usize,
+pub struct Peak {
+    pub bytes: usize,
 }
 
 impl Peak {
     /// Estimates the peak for these configuration files. Of the watchers, only one is assumed to
     /// have a flood of failures.
-    pub(crate) fn of<'a>(files: impl IntoIterator<Item = &'a Settings>) -> Self {
+    pub fn of<'a>(files: impl IntoIterator<Item = &'a Settings>) -> Self {
         let mut has_watcher = false;
         let bytes_per_file = files.into_iter().map(|settings| {
             if settings.consumer.watches() && std::mem::replace(&mut has_watcher, true) {

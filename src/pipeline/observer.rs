@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use crate::diagnostics::{Detail, NotReady, Warning};
-use crate::nats::Observer;
-use crate::telemetry::{Health, Metrics};
+use jetsink_diagnostics::{Detail, NotReady, Warning};
+use jetsink_nats::Observer;
+use jetsink_telemetry::{Health, Metrics};
 
 /// Updates metrics and readiness.
 #[derive(Debug)]

@@ -5,6 +5,16 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::backoff::{Backoff, Rng};
+use jetsink_base::error::chain;
+use jetsink_config::Settings;
+use jetsink_delivery::Sink;
+use jetsink_diagnostics::{Detail, KnownCause, NotReady};
+use jetsink_message::envelope::SourceNames;
+use jetsink_sinks::SinkTable;
+use jetsink_sinks_contract::sql::checked::CheckedSink;
+use jetsink_sinks_contract::{DestinationCheck, OpenError};
+use jetsink_telemetry::Health;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
@@ -12,15 +22,6 @@ use tracing::{error, warn};
 use super::backfill::Backfill;
 use super::setup_problem::SetupProblem;
 use super::state::PipelineError;
-use crate::base::backoff::{Backoff, Rng};
-use crate::base::error::chain;
-use crate::config::Settings;
-use crate::delivery::Sink;
-use crate::diagnostics::{Detail, KnownCause, NotReady};
-use crate::message::envelope::SourceNames;
-use crate::sinks::table::checked::CheckedSink;
-use crate::sinks::{DestinationCheck, OpenError, SinkTable};
-use crate::telemetry::Health;
 
 /// The longest delay while a partition's sink is locked. When a stand-in daemon releases the lock,
 /// the partition's usual daemon must get it before the next stand-in does.
@@ -31,7 +32,7 @@ const SLOW_OPEN_INTERVAL: Duration = Duration::from_secs(15);
 
 /// Why the sink is not open.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum OpenSinkError {
+pub enum OpenSinkError {
     /// Only a person can remove the cause.
     #[error(transparent)]
     Refused(Box<dyn Error + Send + Sync>),
@@ -45,7 +46,7 @@ pub(crate) enum OpenSinkError {
 ///
 /// If the destination is `checked`, or the sink can check it on its own connections, the first
 /// attempt does so. It then also returns what the open sink sees there.
-pub(crate) async fn open_sink(
+pub async fn open_sink(
     settings: &Settings,
     health: &Health,
     stop: &CancellationToken,
@@ -228,7 +229,7 @@ async fn attempt<T>(
 }
 
 /// What the sink sees at its destination, without opening it.
-pub(crate) async fn check_sink(settings: &Settings) -> DestinationCheck {
+pub async fn check_sink(settings: &Settings) -> DestinationCheck {
     let sink = sink_of(settings);
     sink.chosen().check_destination(&source_of(settings)).await
 }
@@ -241,7 +242,7 @@ pub(super) async fn check_before_opening(settings: &Settings) -> Option<Box<Chec
 }
 
 /// The sink, which knows the connection settings of `[nats]`.
-pub(crate) fn sink_of(settings: &Settings) -> Box<SinkTable> {
+pub fn sink_of(settings: &Settings) -> Box<SinkTable> {
     let mut sink = settings.sink.clone();
     sink.chosen_mut().use_connection(&settings.connection);
     sink

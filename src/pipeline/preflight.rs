@@ -5,27 +5,27 @@
 
 use std::time::Duration;
 
+use jetsink_config::Settings;
+use jetsink_delivery::Order;
+use jetsink_diagnostics::{Code, Finding, Level};
+use jetsink_jetstream::api::ConsumerInfo;
+use jetsink_jetstream::preflight::{
+    DestinationHistory, Facts, FetchResult, LeftOut, LetterPlan, Plan, assess_skips, inspect,
+    judge_left_out,
+};
+use jetsink_nats::{
+    AckPolicy, BindMode, BoundConsumer, Connection, FactsReader, NatsError, PublisherSettings,
+    advisory_durable,
+};
+use jetsink_runner::{ack_pending_for_large_batches, wanted_waiting_room};
+use jetsink_sinks_contract::DestinationCheck;
+use jetsink_stages::Gate;
+use jetsink_stages::authenticity::{Authenticity, SignedField};
 use tracing::{debug, error, info, warn};
 
 use super::comparison::Comparison;
 use super::loops::review_loops;
 use super::open_sink::sink_of;
-use crate::config::Settings;
-use crate::delivery::Order;
-use crate::diagnostics::{Code, Finding, Level};
-use crate::jetstream::api::ConsumerInfo;
-use crate::jetstream::preflight::{
-    DestinationHistory, Facts, FetchResult, LeftOut, LetterPlan, Plan, assess_skips, inspect,
-    judge_left_out,
-};
-use crate::nats::{
-    AckPolicy, BindMode, BoundConsumer, Connection, FactsReader, NatsError, PublisherSettings,
-    advisory_durable,
-};
-use crate::runner::{ack_pending_for_large_batches, wanted_waiting_room};
-use crate::sinks::DestinationCheck;
-use crate::stages::Gate;
-use crate::stages::authenticity::{Authenticity, SignedField};
 
 /// Timeout of one request at the start. The server does not respond to a request that is not
 /// permitted.
@@ -33,7 +33,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// `max_ack_pending` of a new durable if the file does not set it: room for the batches, and for
 /// parked and waiting messages. It gives way to the limits of server, account and stream.
-pub(crate) fn wanted_ack_pending(settings: &Settings) -> usize {
+pub fn wanted_ack_pending(settings: &Settings) -> usize {
     let delivery = &settings.delivery;
     let in_flight = delivery.ordinary_messages();
     // The runner gives parked messages half of the limit at the most.
@@ -56,7 +56,7 @@ pub(crate) fn wanted_ack_pending(settings: &Settings) -> usize {
 }
 
 /// What jetsink is going to do with this configuration.
-pub(crate) fn plan(settings: &Settings) -> Plan {
+pub fn plan(settings: &Settings) -> Plan {
     let Settings {
         consumer,
         delivery,
@@ -321,7 +321,7 @@ fn has_rival(settings: &Settings, durable: &ConsumerInfo) -> bool {
 }
 
 /// For a pipeline of flags, lets each remedy that needs a file begin with the way to that file.
-pub(crate) fn adapt_remedies(findings: &mut [Finding], settings: &Settings, facts: &Facts) {
+pub fn adapt_remedies(findings: &mut [Finding], settings: &Settings, facts: &Facts) {
     let Some(saving) = settings.location.saving_advice() else {
         return;
     };

@@ -1,9 +1,9 @@
 //! Chooses the intervals of a *quiet* pipeline, which has had no message and no failure for two
 //! minutes (docs/reference/metrics.md#quiet-pipelines).
 
-use crate::base::activity::{QUIET_POLL_INTERVAL, QuietPace};
-use crate::config::Settings;
-use crate::delivery::Sink;
+use jetsink_base::activity::{QUIET_POLL_INTERVAL, QuietPace};
+use jetsink_config::Settings;
+use jetsink_delivery::Sink;
 
 /// Returns the intervals, or `None` if the pipeline must never become quiet.
 pub(super) fn pace(settings: &Settings, sink: &dyn Sink) -> Option<QuietPace> {

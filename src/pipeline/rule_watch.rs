@@ -7,33 +7,29 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tracing::{info, warn};
-
-use super::backfill::Backfill;
-use crate::base::activity::QuietSleep;
-use crate::base::subject::without_partition;
-use crate::base::text::counted;
-use crate::config::Settings;
-use crate::diagnostics::Warning;
-use crate::diagnostics::{Code, Finding, LEDGER_STEPS};
-use crate::jetstream::api::{ConsumerInfo, StreamInfo};
-use crate::stages::Gate;
-use crate::stages::watch::unmapped::FieldsWithoutColumn;
-use crate::stages::watch::{
+use jetsink_base::activity::QuietSleep;
+use jetsink_base::subject::without_partition;
+use jetsink_base::text::counted;
+use jetsink_config::Settings;
+use jetsink_diagnostics::{Code, Finding, LEDGER_STEPS, Warning};
+use jetsink_jetstream::api::{ConsumerInfo, StreamInfo};
+use jetsink_stages::Gate;
+use jetsink_stages::watch::unmapped::FieldsWithoutColumn;
+use jetsink_stages::watch::{
     Flaw, FlawKind, Horizon, MatchKind, MismatchStake, ReachableSubjects, RuleMismatch,
     flaws_of_paths, flaws_of_subjects, subject_rules,
 };
-use crate::telemetry::{Health, LogFormat, Metrics};
+use jetsink_telemetry::{Health, LogFormat, Metrics};
+use tracing::{info, warn};
+
+use super::backfill::Backfill;
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// Further mismatches are only counted, so that a generated list of paths cannot flood the log.
 const MAX_LISTED_MISMATCHES: usize = 50;
 
 /// The filters of the durable, without the token of its partition.
-pub(crate) fn filters_in_effect(
-    settings: &Settings,
-    durable: Option<&ConsumerInfo>,
-) -> Vec<String> {
+pub fn filters_in_effect(settings: &Settings, durable: Option<&ConsumerInfo>) -> Vec<String> {
     let configured = settings.consumer.published_filters();
     let Some(durable) = durable.filter(|_| configured.is_empty()) else {
         return configured;
@@ -45,7 +41,7 @@ pub(crate) fn filters_in_effect(
 }
 
 /// The subjects that can reach the stages, as far as stream and durable are known.
-pub(crate) fn reach(
+pub fn reach(
     settings: &Settings,
     stream: Option<&StreamInfo>,
     durable: Option<&ConsumerInfo>,
@@ -58,7 +54,7 @@ pub(crate) fn reach(
 }
 
 /// The mistakes in the rules that configuration, schemas and `reach` prove. It reads files.
-pub(crate) fn review_rules(settings: &Settings, reach: &ReachableSubjects) -> Vec<Finding> {
+pub fn review_rules(settings: &Settings, reach: &ReachableSubjects) -> Vec<Finding> {
     let rules = subject_rules(&settings.gate);
     let mut flaws = flaws_of_subjects(&rules, reach, &settings.rule_context);
     flaws.extend(flaws_of_paths(

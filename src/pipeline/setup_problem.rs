@@ -1,9 +1,10 @@
 //! Tells a wrong set-up of a database, which only a person can repair, from an outage.
 
+use jetsink_config::Settings;
+use jetsink_sinks_contract::TableOutline;
+use jetsink_sinks_contract::sql::failure::SqlFailureCause;
+
 use super::table_advice::table_advice;
-use crate::config::Settings;
-use crate::sinks::TableOutline;
-use crate::sinks::table::sql_failure::SqlFailureCause;
 
 /// The database responds, but refuses the login or has no suitable table.
 pub(super) struct SetupProblem {
@@ -50,11 +51,12 @@ fn needs_person(cause: &SqlFailureCause, outline: &TableOutline, has_ledger: boo
 
 #[cfg(test)]
 mod tests {
-    use super::SqlFailureCause::{
+    use jetsink_message::expression::RowExpression;
+    use jetsink_sinks_contract::sql::failure::SqlFailureCause::{
         ConnectionLimit, Login, MissingDatabase, MissingSecret, Privilege, TableShape, Unclassified,
     };
+
     use super::*;
-    use crate::message::expression::RowExpression;
 
     #[test]
     fn only_a_wrong_login_database_or_table_needs_a_person() {

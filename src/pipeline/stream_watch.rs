@@ -5,21 +5,21 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::activity::QuietSleep;
+use jetsink_base::clock::{Clock as _, SystemClock, Timestamp};
+use jetsink_delivery::Sink;
+use jetsink_diagnostics::Warning;
+use jetsink_jetstream::api::{ConsumerInfo, StreamInfo, StreamSnapshot};
+use jetsink_jetstream::watch::{Report, Watch, needs_next_message};
+use jetsink_nats::{ApiError, BoundConsumer};
+use jetsink_runner::Unstored;
+use jetsink_telemetry::{Health, Metrics, StreamLimit};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tracing::{info, warn};
 
 use super::backfill::Backfill;
 use super::burst_memory::BurstMemory;
 use super::comparison::Comparison;
-use crate::base::activity::QuietSleep;
-use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::delivery::Sink;
-use crate::diagnostics::Warning;
-use crate::jetstream::api::{ConsumerInfo, StreamInfo, StreamSnapshot};
-use crate::jetstream::watch::{Report, Watch, needs_next_message};
-use crate::nats::{ApiError, BoundConsumer};
-use crate::runner::Unstored;
-use crate::telemetry::{Health, Metrics, StreamLimit};
 
 /// After a denial the next request waits this long. The operator can grant the permission
 /// meanwhile.

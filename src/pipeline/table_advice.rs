@@ -1,11 +1,11 @@
 //! Chooses the advice for a table that does not fit.
 
-use crate::base::text::on_one_line;
-use crate::config::Settings;
-use crate::diagnostics::{Advice, FlagCommands, PipelineForm};
-use crate::sinks::TableOutline;
-use crate::sinks::table::catalog::ExistingTable;
-use crate::sinks::table::repair::TableRepair;
+use jetsink_base::text::on_one_line;
+use jetsink_config::Settings;
+use jetsink_diagnostics::{Advice, FlagCommands, PipelineForm};
+use jetsink_sinks_contract::TableOutline;
+use jetsink_sinks_contract::sql::catalog::ExistingTable;
+use jetsink_sinks_contract::sql::repair::TableRepair;
 
 /// For a table that the sink has refused: the problem and its repair, if a change of the
 /// settings is enough.
@@ -53,7 +53,7 @@ pub(super) fn table_advice(
 }
 
 /// The command that fills this table with proposed columns.
-pub(crate) fn proposal_advice(commands: &FlagCommands, table: &str) -> String {
+pub fn proposal_advice(commands: &FlagCommands, table: &str) -> String {
     proposal_for(PipelineForm::Flags(commands), table)
 }
 

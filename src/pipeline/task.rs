@@ -9,6 +9,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use jetsink_base::backoff::Rng;
+use jetsink_base::clock::SystemClock;
+use jetsink_base::value::duration;
+use jetsink_config::Settings;
+use jetsink_delivery::Sink;
+use jetsink_diagnostics::NotReady;
+use jetsink_nats::{Connection, OwnPulls, SharedPolls};
+use jetsink_runner::{Ports, Runner, Turns};
+use jetsink_sinks_kit::disk::refresh_state_times;
+use jetsink_stages::Gate;
+use jetsink_telemetry::{Health, MessageTotals, Metrics, Spans};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -26,17 +37,6 @@ use super::open_sink::{OpenSinkError, open_sink, report_refusal};
 use super::quiet;
 use super::rule_watch::{RuleWatch, new_field_advice};
 use super::state::{PipelineError, State};
-use crate::base::backoff::Rng;
-use crate::base::clock::SystemClock;
-use crate::base::value::duration;
-use crate::config::Settings;
-use crate::delivery::Sink;
-use crate::diagnostics::NotReady;
-use crate::nats::{Connection, OwnPulls, SharedPolls};
-use crate::runner::{Ports, Runner, Turns};
-use crate::sinks::refresh_state_times;
-use crate::stages::Gate;
-use crate::telemetry::{Health, MessageTotals, Metrics, Spans};
 
 /// A pipeline's task before it runs.
 #[derive(Debug)]

@@ -4,12 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::base::activity::QuietSleep;
-use crate::config::Settings;
-use crate::diagnostics::Warning;
-use crate::jetstream::watch::account_fill;
-use crate::nats::BoundConsumer;
-use crate::telemetry::{Health, Metrics, StreamLimit};
+use jetsink_base::activity::QuietSleep;
+use jetsink_config::Settings;
+use jetsink_diagnostics::Warning;
+use jetsink_jetstream::watch::account_fill;
+use jetsink_nats::BoundConsumer;
+use jetsink_telemetry::{Health, Metrics, StreamLimit};
 
 const ACCOUNT_POLL_INTERVAL: Duration = Duration::from_secs(10);
 

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::delivery::{Received, Settlement};
-use crate::message::envelope::Identity;
+use jetsink_delivery::{Received, Settlement};
+use jetsink_message::envelope::Identity;
 
 /// Returns the position of the first such message among the deliveries.
 pub(crate) type FindBarred = Box<dyn Fn(&[Received]) -> Option<usize> + Send + Sync>;

@@ -9,17 +9,16 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use tokio::time::Instant;
-use tracing::{Level, debug, enabled};
-
-use crate::base::clock::{Clock, Timestamp};
-use crate::base::text::sequence_ranges;
-use crate::delivery::{
+use jetsink_base::clock::{Clock, Timestamp};
+use jetsink_base::text::sequence_ranges;
+use jetsink_delivery::{
     Committed, DeadLettered, InFlight, Received, Screened, Settled, Settlement, SettlementKind,
     WriteOutcome,
 };
-use crate::disposition::Fault;
-use crate::message::envelope::Identity;
+use jetsink_disposition::Fault;
+use jetsink_message::envelope::Identity;
+use tokio::time::Instant;
+use tracing::{Level, debug, enabled};
 
 /// Logs deliveries that have just arrived from the server.
 pub(super) fn pulled(deliveries: &[Received], clock: &dyn Clock) {

@@ -6,18 +6,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_delivery::{
+    Acker, BoxFuture, Budget, ConsumerWatch, DeadLetterError, DeadLetterPublisher, Presence,
+    PublishReceipt, Received, Rejection, Source, SourceError,
+};
+use jetsink_disposition::{Death, LeftBehind};
+use jetsink_message::envelope::{Envelope, Identity, Incarnation};
 use parking_lot::RwLock;
 use tokio::sync::Notify;
 
 use super::delivery_count::may_let_lease_expire;
 use super::settings::DeliverySettings;
-use crate::base::clock::Timestamp;
-use crate::delivery::{
-    Acker, BoxFuture, Budget, ConsumerWatch, DeadLetterError, DeadLetterPublisher, Presence,
-    PublishReceipt, Received, Rejection, Source, SourceError,
-};
-use crate::disposition::{Death, LeftBehind};
-use crate::message::envelope::{Envelope, Identity, Incarnation};
 
 /// A bound durable, and the ports that reach it.
 #[derive(Debug)]
@@ -63,7 +63,7 @@ pub struct Durable {
 impl Durable {
     /// Returns whether a lost connection would cost the messages that an earlier process has left
     /// unsettled only time: they can spare a delivery, and no newer message waits for them.
-    pub(crate) fn can_risk_a_connection_at_start(&self, settings: &DeliverySettings) -> bool {
+    pub fn can_risk_a_connection_at_start(&self, settings: &DeliverySettings) -> bool {
         // The server does not say how often a redelivered message was delivered.
         let were_delivered_once = self
             .left_behind

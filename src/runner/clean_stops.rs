@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
+use jetsink_delivery::{Received, StopNote, StopNotes};
+use jetsink_message::envelope::Incarnation;
 use parking_lot::Mutex;
 
 use super::binding::Durable;
-use crate::delivery::{Received, StopNote, StopNotes};
-use crate::message::envelope::Incarnation;
 
 #[derive(Debug, Default)]
 pub(super) struct CleanStops(Mutex<State>);
@@ -113,9 +113,11 @@ fn max_excused(crash_limit: u64, max_deliver: Option<u64>) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_delivery::BoxFuture;
+    use jetsink_doubles::builders::Deliver as _;
+    use jetsink_message::envelope::builder;
+
     use super::*;
-    use crate::delivery::BoxFuture;
-    use crate::testing::builders;
 
     /// A durable whose note has changed since the last response.
     #[derive(Debug)]
@@ -161,9 +163,7 @@ mod tests {
     }
 
     fn delivery((sequence, count): (u64, u64)) -> Received {
-        builders::envelope(sequence)
-            .delivery_count(count)
-            .received()
+        builder::envelope(sequence).delivery_count(count).received()
     }
 
     #[tokio::test]

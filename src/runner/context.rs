@@ -3,6 +3,9 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use jetsink_base::activity::Activity;
+use jetsink_base::clock::Clock;
+use jetsink_telemetry::Metrics;
 use tokio::sync::Notify;
 
 use super::binding::CurrentBinding;
@@ -10,9 +13,6 @@ use super::clean_stops::CleanStops;
 use super::delays::Delays;
 use super::settings::DeliverySettings;
 use super::unacked::UnackedMessages;
-use crate::base::activity::Activity;
-use crate::base::clock::Clock;
-use crate::telemetry::Metrics;
 
 /// The settings and the shared state of one runner.
 #[derive(Debug)]
@@ -43,11 +43,11 @@ impl RunnerContext {
 
 /// Shows other tasks which messages the runner has in memory and has not stored.
 #[derive(Debug)]
-pub(crate) struct Unstored(pub(super) Arc<RunnerContext>);
+pub struct Unstored(pub(super) Arc<RunnerContext>);
 
 impl Unstored {
     /// The stream sequences, in ascending order.
-    pub(crate) fn sequences(&self) -> Vec<u64> {
+    pub fn sequences(&self) -> Vec<u64> {
         let messages = self.0.unacked.not_stored();
         messages.iter().map(|message| message.sequence).collect()
     }

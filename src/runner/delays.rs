@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
+use jetsink_base::backoff::{Backoff, Rng};
 use parking_lot::Mutex;
-
-use crate::base::backoff::{Backoff, Rng};
 
 /// Computes randomized delays. All tasks of a runner share its random number generator.
 #[derive(Debug)]

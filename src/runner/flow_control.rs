@@ -7,6 +7,9 @@
 
 use std::sync::Arc;
 
+use jetsink_delivery::Budget;
+use jetsink_diagnostics::{Detail, NotReady};
+use jetsink_telemetry::{Health, Metrics, Pause};
 use tokio::time::Instant;
 use tracing::{debug, info};
 
@@ -18,9 +21,6 @@ use super::output::Output;
 use super::retry::{RejectionBreaker, WitnessDemand};
 use super::settlement::Settler;
 use super::unacked::UnackedMessages;
-use crate::delivery::Budget;
-use crate::diagnostics::{Detail, NotReady};
-use crate::telemetry::{Health, Metrics, Pause};
 
 const ACKS_UNCONFIRMED: &str = "the server does not confirm acknowledgements; check that jetsink can publish to $JS.ACK.>, \
                                 and that its account imports this subject if another account owns the stream";

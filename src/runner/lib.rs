@@ -80,21 +80,15 @@ mod waiting;
 mod work;
 mod writer;
 
-pub(crate) use self::backfill::BackfillEnd;
+pub use self::backfill::BackfillEnd;
 pub use self::binding::{Binding, Durable};
-pub(crate) use self::context::Unstored;
+pub use self::context::Unstored;
 pub use self::event_loop::Runner;
-pub(crate) use self::limits::{
-    ack_pending_for_large_batches, max_pull_messages, wanted_waiting_room,
-};
+pub use self::limits::{ack_pending_for_large_batches, max_pull_messages, wanted_waiting_room};
 pub use self::outcome::{Ended, RunError};
 pub use self::ports::Ports;
-pub(crate) use self::replay::{Added, FailurePolicy, Flushed, Replay, WriteCheck};
-#[cfg(feature = "testing")]
+pub use self::replay::{Added, FailurePolicy, Flushed, Replay, WriteCheck};
 pub use self::settings::AckConfirmation;
-#[cfg(feature = "testing")]
 pub use self::settings::BreakerSettings;
 pub use self::settings::{DeliverySettings, RejectionSettings, TemporaryFailureAction};
-pub(crate) use self::turns::Turns;
-pub(crate) use crate::delivery::BacklogStrategy;
-pub(crate) use crate::delivery::Order;
+pub use self::turns::Turns;

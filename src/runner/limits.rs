@@ -5,11 +5,11 @@
 //! failed messages in the *waiting room*. A window that grows (`output/window.rs`) uses that room
 //! too.
 
+use jetsink_delivery::{BacklogStrategy, Budget};
 use tracing::info;
 
 use super::settings::DeliverySettings;
 use super::unacked::{MemoryLoad, WaitingLimit};
-use crate::delivery::{BacklogStrategy, Budget};
 
 /// How many messages can wait for a retry without using the permits of the batches.
 const WAITING_ROOM: usize = 5_000;
@@ -36,7 +36,7 @@ fn large_batches(settings: &DeliverySettings) -> Option<BatchLimits> {
 
 /// Returns the `max_ack_pending` that large batches need without taking room from parked or waiting
 /// messages. Returns `None` if the settings allow no large batches.
-pub(crate) fn ack_pending_for_large_batches(settings: &DeliverySettings) -> Option<usize> {
+pub fn ack_pending_for_large_batches(settings: &DeliverySettings) -> Option<usize> {
     let permits = large_batches(settings)?.permits;
     let (_, unlimited) = fit_memory(settings, settings.batch_bytes, None);
     let others = unlimited.parked.messages.saturating_add(WAITING_ROOM);
@@ -55,7 +55,7 @@ pub(super) fn fit_large_batches(
 
 /// Returns the waiting room of a durable without a limit. The widest window fits into it, so all
 /// messages in memory can fail and still leave the reserve for witnesses free.
-pub(crate) fn wanted_waiting_room(settings: &DeliverySettings) -> usize {
+pub fn wanted_waiting_room(settings: &DeliverySettings) -> usize {
     if settings.backlog_strategy == BacklogStrategy::Window {
         WAITING_ROOM.max(settings.max_messages() - settings.ordinary_messages())
     } else {
@@ -64,7 +64,7 @@ pub(crate) fn wanted_waiting_room(settings: &DeliverySettings) -> usize {
 }
 
 /// Returns how many messages one pull may ask for. Two pulls can be open.
-pub(crate) fn max_pull_messages(settings: &DeliverySettings) -> usize {
+pub fn max_pull_messages(settings: &DeliverySettings) -> usize {
     let messages = if settings.backlog_strategy == BacklogStrategy::Window {
         settings.max_messages()
     } else {

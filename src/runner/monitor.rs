@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_delivery::{ConsumerFacts, Sink, SourceError};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -13,7 +14,6 @@ use super::binding::ActiveBinding;
 use super::context::RunnerContext;
 use super::outcome::RunError;
 use super::standstill::{LoopState, StandstillDetector};
-use crate::delivery::{ConsumerFacts, Sink, SourceError};
 
 /// The part of the loop that asks the server about the durable.
 #[derive(Debug)]

@@ -1,9 +1,8 @@
 //! The results with which the runner's event loop returns: a graceful stop, or the end of its
 //! *binding*, the attachment to one durable over one connection.
 
+use jetsink_delivery::SourceError;
 use tokio::task::JoinError;
-
-use crate::delivery::SourceError;
 
 /// How a graceful stop ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

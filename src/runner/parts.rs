@@ -3,6 +3,8 @@
 
 use std::sync::Arc;
 
+use jetsink_base::activity::Activity;
+use jetsink_telemetry::Metrics;
 use tokio::sync::Notify;
 
 use super::binding::CurrentBinding;
@@ -18,8 +20,6 @@ use super::settings::DeliverySettings;
 use super::settlement::Settler;
 use super::unacked::UnackedMessages;
 use super::writer::SinkWriter;
-use crate::base::activity::Activity;
-use crate::telemetry::Metrics;
 
 /// The connected parts. Each part refers only to the parts that it calls.
 pub(super) struct RunnerParts {

@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
-use crate::base::clock::Clock;
-use crate::delivery::{Gate, Sink};
-use crate::telemetry::Spans;
+use jetsink_base::clock::Clock;
+use jetsink_delivery::{Gate, Sink};
+use jetsink_telemetry::Spans;
 
 /// The ports that outlive a connection. [`Binding`](super::Binding) has the ports to NATS.
 #[derive(Clone)]

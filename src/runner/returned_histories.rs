@@ -3,8 +3,8 @@
 
 use std::collections::{HashMap, VecDeque};
 
-use crate::disposition::RetryHistory;
-use crate::message::envelope::Identity;
+use jetsink_disposition::RetryHistory;
+use jetsink_message::envelope::Identity;
 
 /// Histories of records that were given back and will be delivered again. At the capacity, the
 /// oldest history is forgotten. That record then only gets more attempts.
@@ -41,8 +41,9 @@ impl ReturnedHistories {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_base::clock::Timestamp;
+
     use super::*;
-    use crate::base::clock::Timestamp;
 
     const fn identity(sequence: u64) -> Identity {
         Identity {

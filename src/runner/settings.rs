@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
+use jetsink_base::backoff::Backoff;
+use jetsink_base::value::{ByteSize, Checks, ConfigDuration};
+use jetsink_delivery::{BacklogStrategy, Order};
+use jetsink_disposition::{GiveUpAfter, PartialOutages};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use crate::base::backoff::Backoff;
-use crate::base::value::{ByteSize, Checks, ConfigDuration};
-use crate::delivery::{BacklogStrategy, Order};
-use crate::disposition::{GiveUpAfter, PartialOutages};
 
 /// Batches, order, retries, stop.
 #[derive(Clone, Debug, PartialEq, Deserialize, JsonSchema)]
@@ -124,7 +123,7 @@ pub struct DeliverySettings {
     /// How the sink can fail for only some messages, as its settings declare.
     #[serde(skip)]
     pub partial_outages: PartialOutages,
-    /// The messages of each [key](crate::delivery::Sink::order_key) keep their order through failures
+    /// The messages of each [key](jetsink_delivery::Sink::order_key) keep their order through failures
     /// and restarts, even if the sink's default `order` is `any`.
     #[serde(skip)]
     pub keeps_key_order: bool,
@@ -231,12 +230,12 @@ impl Default for DeliverySettings {
 
 impl DeliverySettings {
     /// The size of a batch unless the sink has shown that it is fast.
-    pub(crate) fn ordinary_batch_size(&self) -> usize {
+    pub fn ordinary_batch_size(&self) -> usize {
         self.grows_from.unwrap_or(usize::MAX).min(self.batch_size)
     }
 
     /// How many messages the ordinary batches in flight have together.
-    pub(crate) fn ordinary_messages(&self) -> usize {
+    pub fn ordinary_messages(&self) -> usize {
         self.ordinary_batch_size()
             .saturating_mul(self.max_in_flight_batches)
     }
@@ -247,7 +246,7 @@ impl DeliverySettings {
     }
 
     /// Whether no message overtakes a failed message of its key.
-    pub(crate) const fn keeps_order_after_failures(&self) -> bool {
+    pub const fn keeps_order_after_failures(&self) -> bool {
         self.keeps_key_order || self.strict
     }
 
@@ -262,7 +261,7 @@ impl DeliverySettings {
     }
 
     /// Whether the sink may send the messages of a batch at the same time.
-    pub(crate) fn allows_concurrent_requests(&self) -> bool {
+    pub fn allows_concurrent_requests(&self) -> bool {
         self.order == Order::Any && !self.strict
     }
 

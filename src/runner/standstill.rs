@@ -10,9 +10,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_delivery::ConsumerFacts;
 use tokio::time::Instant;
-
-use crate::delivery::ConsumerFacts;
 
 /// The state of the loop when the state of the durable was read.
 #[derive(Clone, Copy, Debug)]
@@ -143,8 +142,9 @@ fn describe_stuck_writes(in_flight: usize, stalled_for: Duration) -> String {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_message::envelope::Incarnation;
+
     use super::*;
-    use crate::message::envelope::Incarnation;
 
     const FACTS: ConsumerFacts = ConsumerFacts {
         incarnation: Incarnation(1),

@@ -27,10 +27,10 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The queue of the pipelines of one process. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Turns(Arc<Mutex<()>>);
+pub struct Turns(Arc<Mutex<()>>);
 
 impl Turns {
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         Self::default()
     }
 }

@@ -20,15 +20,15 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::reason::ReasonCode;
+use jetsink_delivery::{Budget, Lease, Received};
+use jetsink_diagnostics::Detail;
+use jetsink_message::envelope::{Identity, Incarnation};
+use jetsink_telemetry::{Span, SpanEnd, Spans};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::waiting::{RetryWait, RetryWaits};
-use crate::base::reason::ReasonCode;
-use crate::delivery::{Budget, Lease, Received};
-use crate::diagnostics::Detail;
-use crate::message::envelope::{Identity, Incarnation};
-use crate::telemetry::{Span, SpanEnd, Spans};
 
 /// How many partitions of the sink readiness names after the first.
 const MAX_NAMED_PARTITIONS: usize = 5;

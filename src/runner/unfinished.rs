@@ -1,14 +1,14 @@
 //! The messages that a graceful stop could not store, and what becomes of them.
 
+use jetsink_base::text::sequence_ranges;
+use jetsink_delivery::Presence;
+use jetsink_message::envelope::Identity;
+use jetsink_telemetry::Metrics;
 use tokio::time::{Instant, timeout_at};
 use tracing::{error, warn};
 
 use super::binding::CurrentBinding;
 use super::unacked::UnackedMessages;
-use crate::base::text::sequence_ranges;
-use crate::delivery::Presence;
-use crate::message::envelope::Identity;
-use crate::telemetry::Metrics;
 
 /// The messages in memory that are not stored, and whether the stream still has them.
 #[derive(Debug)]

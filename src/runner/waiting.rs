@@ -5,11 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_diagnostics::Detail;
+use jetsink_disposition::{RetryCause, RetryHistory};
+use jetsink_message::envelope::Identity;
 use tokio::time::Instant;
-
-use crate::diagnostics::Detail;
-use crate::disposition::{RetryCause, RetryHistory};
-use crate::message::envelope::Identity;
 
 /// How long a message waits before readiness and the log name it. Most failures pass sooner.
 const REPORT_AFTER: Duration = Duration::from_secs(5);

@@ -3,11 +3,10 @@
 
 use std::time::Duration;
 
+use jetsink_delivery::{Admitted, Received, Settlement};
+use jetsink_disposition::RetryHistory;
+use jetsink_message::envelope::Envelope;
 use tokio::time::Instant;
-
-use crate::delivery::{Admitted, Received, Settlement};
-use crate::disposition::RetryHistory;
-use crate::message::envelope::Envelope;
 
 /// A message on its way to the sink.
 #[derive(Debug)]

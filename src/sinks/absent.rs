@@ -6,24 +6,24 @@
 use std::future::ready;
 use std::sync::Arc;
 
-use super::deletes::DeleteHandling;
-use super::{
+use jetsink_base::value::Checks;
+use jetsink_delivery::{
+    BoxFuture, Guarantee, Sink, SinkLimits, SinkProfile, Turn, WriteBatch, WriteReport,
+};
+use jetsink_disposition::{Fault, PartialOutages};
+use jetsink_message::envelope::SourceNames;
+use jetsink_sinks_contract::deletes::DeleteHandling;
+use jetsink_sinks_contract::{
     DeliveryNeeds, DestinationKind, FactsContext, LateWrite, OpenError, Sharing, SinkAddress,
     SinkFacts, SinkSettings,
 };
-use crate::base::value::Checks;
-use crate::delivery::{
-    BoxFuture, Guarantee, Sink, SinkLimits, SinkProfile, Turn, WriteBatch, WriteReport,
-};
-use crate::disposition::{Fault, PartialOutages};
-use crate::message::envelope::SourceNames;
 
 /// The name of the sink in the dead letters of a watcher.
 pub(crate) const NO_SINK: &str = "none";
 
 /// The source of a watcher delivers only messages that are rejected already, so nothing is written.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct NoSink;
+pub(crate) struct NoSink;
 
 impl SinkSettings for NoSink {
     fn check_values(&mut self, _checks: &mut Checks<'_>) {}

@@ -5,39 +5,16 @@
 
 use std::path::PathBuf;
 
+use jetsink_message::envelope::SourceNames;
+use jetsink_sinks_contract::archive::ArchiveReader;
+use jetsink_sinks_contract::{Address, ReadBackError};
+use jetsink_sinks_kit::format::LocalArchive;
 use serde_json::{Map, json};
-use tokio::task::block_in_place;
 
-use super::kit::disk::OutputDirectory;
-use super::kit::format::LocalArchive;
-pub(crate) use super::kit::format::{ArchiveScope, ArchiveVisitor, ArchivedBody, ArchivedRecord};
-use super::{Address, ReadBackError, SinkTable};
-use crate::delivery::BoxFuture;
-use crate::message::envelope::SourceNames;
-use crate::message::record::RecordContent;
-
-/// Reads the records of files or objects.
-pub(crate) trait ArchiveReader: Send + Sync {
-    /// Reports all records in the scope.
-    fn read<'a>(
-        &'a self,
-        scope: &'a ArchiveScope,
-        visitor: &'a mut dyn ArchiveVisitor,
-    ) -> BoxFuture<'a, Result<(), ReadBackError>>;
-}
-
-impl ArchiveReader for LocalArchive {
-    fn read<'a>(
-        &'a self,
-        scope: &'a ArchiveScope,
-        visitor: &'a mut dyn ArchiveVisitor,
-    ) -> BoxFuture<'a, Result<(), ReadBackError>> {
-        Box::pin(async move { block_in_place(|| self.read(scope, visitor)) })
-    }
-}
+use crate::{SinkTable, shorthand};
 
 /// What a pipeline has written.
-pub(crate) fn of_sink(
+pub fn of_sink(
     sink: &SinkTable,
     source: &SourceNames,
 ) -> Result<Box<dyn ArchiveReader>, ReadBackError> {
@@ -48,7 +25,7 @@ pub(crate) fn of_sink(
 }
 
 /// A directory, a file or a bucket, written as `jetsink run --to` takes it.
-pub(crate) fn at(address: &str) -> Result<Box<dyn ArchiveReader>, ReadBackError> {
+pub fn at(address: &str) -> Result<Box<dyn ArchiveReader>, ReadBackError> {
     let address = Address::new(address, "");
     if let Some(path) = address.as_path() {
         return Ok(Box::new(LocalArchive::at(PathBuf::from(path))?));
@@ -60,7 +37,7 @@ pub(crate) fn at(address: &str) -> Result<Box<dyn ArchiveReader>, ReadBackError>
                 .into(),
         )
     };
-    let (name, destination) = address.resolve().map_err(unknown)?;
+    let (name, destination) = shorthand::resolve(&address).map_err(unknown)?;
     let keys = destination.keys().into_iter();
     let keys = Map::from_iter(keys.map(|(key, value)| (key.into(), value.into())));
     let sink = serde_json::from_value(json!({ "type": name, name: keys }));
@@ -68,25 +45,6 @@ pub(crate) fn at(address: &str) -> Result<Box<dyn ArchiveReader>, ReadBackError>
         &sink.map_err(|_| no_archive(name))?,
         &SourceNames::shared("", ""),
     )
-}
-
-pub(super) fn of_directory(
-    directory: OutputDirectory,
-    source: &SourceNames,
-) -> Result<Box<dyn ArchiveReader>, ReadBackError> {
-    require_whole_records(directory.record)?;
-    Ok(Box::new(LocalArchive::of_pipeline(directory, source)?))
-}
-
-pub(super) fn require_whole_records(record: RecordContent) -> Result<(), ReadBackError> {
-    if record == RecordContent::Full {
-        return Ok(());
-    }
-    Err(ReadBackError::Refused(format!(
-        "with record = \"{}\" the files have neither subjects nor headers, so their messages cannot \
-         be restored",
-        record.as_str()
-    )))
 }
 
 fn no_archive(sink: &str) -> ReadBackError {

@@ -1,13 +1,15 @@
-//! The `[sink]` table, made from the list of sinks in `mod.rs`.
+//! The `[sink]` table, made from the list of sinks in `lib.rs`.
 
-use super::hazard::Hazard;
-use super::{Abilities, FactsContext, ReadBack, ReadBackError, Shorthand, SinkFacts, TableOutline};
-use crate::message::envelope::SourceNames;
+use jetsink_message::envelope::SourceNames;
+use jetsink_sinks_contract::hazard::Hazard;
+use jetsink_sinks_contract::{
+    Abilities, FactsContext, ReadBack, ReadBackError, Shorthand, SinkFacts, TableOutline, WrittenIn,
+};
 
 /// Declares the sinks. The first one is the default.
 macro_rules! sinks {
     ($default:ident: $settings:ty, $($(#[$condition:meta])* $name:ident: $others:ty,)*) => {
-        $crate::sinks::registry::sinks!(@all $default, $default: $settings, $($(#[$condition])* $name: $others,)*);
+        $crate::registry::sinks!(@all $default, $default: $settings, $($(#[$condition])* $name: $others,)*);
     };
     (@all $default:ident, $($(#[$condition:meta])* $name:ident: $settings:ty,)*) => {
         /// Where jetsink stores messages.
@@ -18,7 +20,7 @@ macro_rules! sinks {
             #[serde(rename = "type")]
             pub kind: SinkType,
             #[serde(skip)]
-            none: $crate::sinks::absent::NoSink,
+            none: $crate::absent::NoSink,
             $(
                 #[doc = concat!("Settings of the ", stringify!($name), " sink.")]
                 // Empty, so that the schema keeps the doc comment of the sink's settings type.
@@ -53,7 +55,7 @@ macro_rules! sinks {
             pub const NAMES: &'static [&'static str] = &[$($(#[$condition])* stringify!($name),)*];
 
             /// What to do about a sink that this build leaves out. Its Cargo feature has its name.
-            pub(crate) fn remedy_if_left_out(name: &str) -> Option<String> {
+            pub fn remedy_if_left_out(name: &str) -> Option<String> {
                 let is_left_out = [$(stringify!($name),)*].contains(&name) && !Self::NAMES.contains(&name);
                 is_left_out.then(|| format!(
                     "this build has no {name} sink: use a package or the image, or build with `--features {name}`"
@@ -65,7 +67,7 @@ macro_rules! sinks {
             pub const fn name(&self) -> &'static str {
                 match self.kind {
                     $($(#[$condition])* SinkType::$name => stringify!($name),)*
-                    SinkType::none => $crate::sinks::NO_SINK,
+                    SinkType::none => $crate::NO_SINK,
                 }
             }
 
@@ -94,11 +96,11 @@ macro_rules! sinks {
     };
 }
 
-pub(in crate::sinks) use sinks;
+pub(crate) use sinks;
 
 impl super::SinkTable {
     /// The table of a pipeline without a sink.
-    pub(crate) fn absent() -> Self {
+    pub fn absent() -> Self {
         Self {
             kind: super::SinkType::none,
             ..Self::default()
@@ -106,43 +108,51 @@ impl super::SinkTable {
     }
 
     /// The facts of the chosen sink, for settings that are still being loaded.
-    pub(crate) fn facts(&self, stream: &str, durable: &str) -> SinkFacts {
+    pub fn facts(&self, stream: &str, durable: &str) -> SinkFacts {
+        self.facts_as_written(stream, durable, WrittenIn::File)
+    }
+
+    /// The facts of the chosen sink.
+    pub fn facts_as_written(
+        &self,
+        stream: &str,
+        durable: &str,
+        written_in: WrittenIn,
+    ) -> SinkFacts {
         self.chosen().facts(&FactsContext {
             stream,
             durable,
-            ..FactsContext::default()
+            written_in,
+            url_identity: crate::shorthand::url_identity,
         })
     }
 
     /// What the chosen sink can do besides writing.
-    pub(crate) fn abilities(&self) -> Abilities<'_> {
+    pub fn abilities(&self) -> Abilities<'_> {
         self.chosen().abilities()
     }
 
     /// `None` if the chosen sink has no columns.
-    pub(crate) fn table_outline(&self) -> Option<TableOutline> {
+    pub fn table_outline(&self) -> Option<TableOutline> {
         self.abilities().table?.outline()
     }
 
-    /// See [`Tabular::hazards`](super::abilities::Tabular::hazards).
-    pub(crate) async fn hazards(&self, stream: &str, is_new: bool) -> Option<Vec<Hazard>> {
+    /// See [`Tabular::hazards`](jetsink_sinks_contract::abilities::Tabular::hazards).
+    pub async fn hazards(&self, stream: &str, is_new: bool) -> Option<Vec<Hazard>> {
         match self.abilities().table {
             Some(table) => table.hazards(stream, is_new).await,
             None => Some(Vec::new()),
         }
     }
 
-    /// See [`Auditable::read_back`](super::abilities::Auditable::read_back).
-    pub(crate) fn read_back(
-        &self,
-        source: &SourceNames,
-    ) -> Result<Box<dyn ReadBack>, ReadBackError> {
+    /// See [`Auditable::read_back`](jetsink_sinks_contract::abilities::Auditable::read_back).
+    pub fn read_back(&self, source: &SourceNames) -> Result<Box<dyn ReadBack>, ReadBackError> {
         let audit = self.abilities().audit;
         audit.ok_or(ReadBackError::Unsupported)?.read_back(source)
     }
 
     /// What to do about a key that a sink lacks, if no other key takes its place.
-    pub(crate) fn remedy_if_unsupported(path: &str) -> Option<&'static str> {
+    pub fn remedy_if_unsupported(path: &str) -> Option<&'static str> {
         let (name, key) = path.strip_prefix("sink.")?.split_once('.')?;
         let sinks = Self::default();
         let (_, sink) = sinks.all().into_iter().find(|(sink, _)| *sink == name)?;
@@ -152,7 +162,7 @@ impl super::SinkTable {
     }
 
     /// The name and the shorthand of each sink that `--to` can name.
-    pub(super) fn shorthands(&self) -> Vec<(&'static str, &dyn Shorthand)> {
+    pub(crate) fn shorthands(&self) -> Vec<(&'static str, &dyn Shorthand)> {
         let sinks = self.all().into_iter();
         sinks
             .filter_map(|(name, sink)| Some((name, sink.abilities().shorthand?)))

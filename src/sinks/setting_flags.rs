@@ -1,10 +1,11 @@
 //! What `--format` and `--set` mean for the keys of each sink.
 
-use super::Forms;
-use crate::base::value::InvalidValue;
+use jetsink_base::value::InvalidValue;
+
+use crate::shorthand;
 
 /// The values of `--format`.
-pub(crate) const FORMATS: [&str; 7] = [
+pub const FORMATS: [&str; 7] = [
     "ndjson",
     "ndjson.gz",
     "ndjson.zst",
@@ -15,13 +16,13 @@ pub(crate) const FORMATS: [&str; 7] = [
 ];
 
 /// Command lines for the help of `run` that set a key of a sink.
-pub(crate) const DAILY_FILES_EXAMPLE: &str =
+pub const DAILY_FILES_EXAMPLE: &str =
     "jetsink run --stream ORDERS --to archive --set sink.file.partition=day";
-pub(crate) const JSON_ARRAYS_EXAMPLE: &str = "jetsink run --stream ORDERS --to https://hooks.example/orders \
+pub const JSON_ARRAYS_EXAMPLE: &str = "jetsink run --stream ORDERS --to https://hooks.example/orders \
     --set sink.http.batch=json_array --set delivery.batch_size=100";
 
 /// What `jetsink settings` shows below the section and the keys that it names: a purpose, and its flags.
-pub(crate) const RECIPES: [(&[&str], &str, &[&str]); 5] = [
+pub const RECIPES: [(&[&str], &str, &[&str]); 5] = [
     (
         &["sink.http", "sink.http.body"],
         "JSON with values of the message, in a text or with their own type",
@@ -92,7 +93,7 @@ const DESTINATION_KEYS: [&str; 23] = [
 ];
 
 /// Whether the key with this whole path chooses the destination.
-pub(crate) fn chooses_destination(path: &str) -> bool {
+pub fn chooses_destination(path: &str) -> bool {
     match path.split('.').collect::<Vec<_>>()[..] {
         ["sink", "type"] => true,
         ["sink", _, key] => DESTINATION_KEYS.contains(&key),
@@ -101,11 +102,8 @@ pub(crate) fn chooses_destination(path: &str) -> bool {
 }
 
 /// The keys of the sink that stand for one of [`FORMATS`], with their values.
-pub(crate) fn format_keys(
-    sink: &str,
-    format: &str,
-) -> Result<Vec<(&'static str, String)>, InvalidValue> {
-    let mut formats = Forms::of(sink).formats.iter();
+pub fn format_keys(sink: &str, format: &str) -> Result<Vec<(&'static str, String)>, InvalidValue> {
+    let mut formats = shorthand::forms_of(sink).formats.iter();
     let (_, keys) = formats.find(|(name, _)| *name == format).ok_or_else(|| {
         InvalidValue::new(
             format!("the {sink} sink cannot write {format}"),

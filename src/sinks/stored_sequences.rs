@@ -3,14 +3,15 @@
 
 use std::ops::RangeInclusive;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_message::envelope::SourceNames;
+use jetsink_sinks_contract::{ReadBackError, ReadScope, RecordTime, RecordVisitor, StoredRecord};
 use roaring::RoaringTreemap;
 
-use super::{ReadBackError, ReadScope, RecordTime, RecordVisitor, SinkTable, StoredRecord};
-use crate::base::clock::Timestamp;
-use crate::message::envelope::SourceNames;
+use super::SinkTable;
 
 /// The `sequences` that have a record whose message was stored at one of the `times`.
-pub(crate) async fn stored_sequences(
+pub async fn stored_sequences(
     sink: &SinkTable,
     source: &SourceNames,
     sequences: RangeInclusive<u64>,
@@ -27,14 +28,14 @@ pub(crate) async fn stored_sequences(
 }
 
 /// Collects the sequences of the records of a range and a period.
-pub(crate) struct SequenceCollector {
+pub struct SequenceCollector {
     sequences: RangeInclusive<u64>,
     times: RangeInclusive<Timestamp>,
-    pub(crate) found: RoaringTreemap,
+    pub found: RoaringTreemap,
 }
 
 impl SequenceCollector {
-    pub(crate) fn new(sequences: RangeInclusive<u64>, times: RangeInclusive<Timestamp>) -> Self {
+    pub fn new(sequences: RangeInclusive<u64>, times: RangeInclusive<Timestamp>) -> Self {
         Self {
             sequences,
             times,

@@ -1,28 +1,29 @@
 //! Which subjects the rules of a section cover, if some of those rules hide or encrypt.
 
+use jetsink_base::subject::SubjectPattern;
+
 use super::GateSettings;
 use super::watch::{ReachableSubjects, RuleContext};
-use crate::base::subject::SubjectPattern;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Section {
+pub enum Section {
     Transform,
     Encryption,
 }
 
 /// A section that protects some subjects, and has no rule for all subjects.
 #[derive(Clone, Debug)]
-pub(crate) struct RuleCoverage {
-    pub(crate) section: Section,
+pub struct RuleCoverage {
+    pub section: Section,
     /// The subject of each rule.
-    pub(crate) subjects: Vec<SubjectPattern>,
+    pub subjects: Vec<SubjectPattern>,
     /// The subjects of the rules that hide or encrypt.
     protected: Vec<SubjectPattern>,
     is_inherited: bool,
 }
 
 impl RuleCoverage {
-    pub(crate) fn of(settings: &GateSettings, context: &RuleContext) -> Vec<Self> {
+    pub fn of(settings: &GateSettings, context: &RuleContext) -> Vec<Self> {
         let (transform, encryption) = (&settings.transform, &settings.encryption);
         let encrypted = encryption.subjects_and_exemptions();
         let encrypted =
@@ -50,18 +51,18 @@ impl RuleCoverage {
 
     /// A shared file can have rules that are all for other pipelines. In the pipeline's own file, a rule
     /// that matches nothing has a misspelt subject.
-    pub(crate) fn protects_some_of(&self, reach: &ReachableSubjects) -> bool {
+    pub fn protects_some_of(&self, reach: &ReachableSubjects) -> bool {
         let is_protected =
             |reachable: &SubjectPattern| self.protected.iter().any(|rule| rule.overlaps(reachable));
         !self.is_inherited || reach.patterns().iter().any(is_protected)
     }
 
-    pub(crate) fn covers(&self, subject: &str) -> bool {
+    pub fn covers(&self, subject: &str) -> bool {
         self.subjects.iter().any(|rule| rule.matches(subject))
     }
 
     /// The reachable patterns that have a subject without a rule.
-    pub(crate) fn uncovered(&self, reach: &ReachableSubjects) -> Vec<String> {
+    pub fn uncovered(&self, reach: &ReachableSubjects) -> Vec<String> {
         let patterns = reach.patterns().into_iter();
         let uncovered = patterns.filter(|pattern| !self.covers_all(pattern));
         uncovered.map(|pattern| pattern.to_string()).collect()

@@ -5,17 +5,18 @@
 //! To explain a single check or rule, this file opens a gate that has only that check or rule.
 //! Rules for other subjects are emptied first, so that their keys and schemas are not read.
 
+use jetsink_base::reason::Stage;
+use jetsink_base::subject::SubjectPattern;
+use jetsink_delivery::{Gate as _, Judgement, Rejection, Verdict};
+use jetsink_message::envelope::{Envelope, SharedMetadata};
+use jetsink_message::record::Record;
+
 use super::authenticity::{Authenticity, AuthenticitySettings};
 use super::encryption::{Encryption, EncryptionSettings};
 use super::metadata::{MetadataReader, MetadataSettings, MetadataValues};
 use super::policy::{Policy, PolicyRule, PolicySettings};
 use super::transform::{Transform, TransformReport, TransformSettings};
 use super::{Gate, GateError, GateSettings, SizeLimits};
-use crate::base::reason::Stage;
-use crate::base::subject::SubjectPattern;
-use crate::delivery::{Gate as _, Judgement, Rejection, Verdict};
-use crate::message::envelope::{Envelope, SharedMetadata};
-use crate::message::record::Record;
 
 /// Limits that no message exceeds.
 const UNLIMITED: SizeLimits = SizeLimits {
@@ -35,7 +36,7 @@ const UNLIMITED: SizeLimits = SizeLimits {
 
 /// The result of the checks for one message.
 #[derive(Debug)]
-pub(crate) struct Explanation {
+pub struct Explanation {
     /// The metadata of the message, as far as it can be read.
     pub metadata: SharedMetadata,
     /// Where each field of the metadata comes from.
@@ -54,7 +55,7 @@ pub(crate) struct Explanation {
 
 /// The result of one check alone.
 #[derive(Debug)]
-pub(crate) enum Finding {
+pub enum Finding {
     /// The message passes.
     Passes,
     /// The message passes, since the policy only warns. It would have been rejected otherwise.
@@ -70,7 +71,7 @@ pub(crate) enum Finding {
 
 /// Where the metadata of a message comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Origins {
+pub struct Origins {
     /// The priority.
     pub priority: Origin,
     /// The classification.
@@ -85,7 +86,7 @@ pub(crate) struct Origins {
 
 /// Where one field comes from. A header or a rule can also say that the field has no value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Origin {
+pub enum Origin {
     /// A header of the message.
     Header,
     /// The subject rule with this index.
@@ -98,7 +99,7 @@ pub(crate) enum Origin {
 
 /// The signature rule for a subject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum SignatureRuleFound {
+pub enum SignatureRuleFound {
     /// The check is off.
     NotRequired,
     /// No rule matches.
@@ -113,7 +114,7 @@ pub(crate) enum SignatureRuleFound {
 /// Explains the result of these checks for the message. Reads only the keys and schemas for its
 /// subject.
 #[must_use]
-pub(crate) fn explain(settings: &GateSettings, envelope: &Envelope) -> Explanation {
+pub fn explain(settings: &GateSettings, envelope: &Envelope) -> Explanation {
     let settings = for_subject(settings, &envelope.subject);
     let no_checks = GateSettings {
         authenticity: Authenticity::NotRequired,
@@ -148,7 +149,7 @@ pub(crate) fn explain(settings: &GateSettings, envelope: &Envelope) -> Explanati
 }
 
 /// Explains the transform alone. The record must have its metadata.
-pub(crate) fn explain_transform(
+pub fn explain_transform(
     settings: &GateSettings,
     record: &Record,
 ) -> Result<TransformReport, GateError> {
@@ -160,7 +161,7 @@ pub(crate) fn explain_transform(
 
 /// Encrypts the record with a throwaway key if a rule covers it, to show what the sink would get
 /// without reading a key file.
-pub(crate) fn encrypt_for_nobody(settings: &GateSettings, record: &mut Record) {
+pub fn encrypt_for_nobody(settings: &GateSettings, record: &mut Record) {
     let mut settings = settings.encryption.clone();
     settings.use_dummy_keys();
     if let Ok(encryption) = Encryption::open(settings)
@@ -174,7 +175,7 @@ pub(crate) fn encrypt_for_nobody(settings: &GateSettings, record: &mut Record) {
 /// so only the keys and schemas for this subject are read. Encryption reads no key: its envelopes
 /// are for keys that nobody has.
 #[must_use]
-pub(crate) fn for_subject(settings: &GateSettings, subject: &str) -> GateSettings {
+pub fn for_subject(settings: &GateSettings, subject: &str) -> GateSettings {
     let mut settings = settings.clone();
     settings.transform.narrow_to(subject);
     settings.encryption.use_dummy_keys();
@@ -200,7 +201,7 @@ pub(crate) fn for_subject(settings: &GateSettings, subject: &str) -> GateSetting
 ///
 /// # Errors
 /// A header is malformed. The rejection is the one that the checks would give.
-pub(crate) fn read_metadata(
+pub fn read_metadata(
     settings: &GateSettings,
     envelope: &Envelope,
 ) -> Result<SharedMetadata, Box<Rejection>> {
@@ -339,13 +340,14 @@ fn origin<'a>(
 
 #[cfg(test)]
 mod tests {
+    use jetsink_base::reason::ReasonCode;
+    use jetsink_base::secret::{Secret, SecretSource};
+    use jetsink_message::envelope::builder;
+
     use super::*;
-    use crate::base::reason::ReasonCode;
-    use crate::base::secret::{Secret, SecretSource};
-    use crate::stages::authenticity::{
+    use crate::authenticity::{
         Algorithm, AuthenticityHeaders, AuthenticityRule, KeySettings, SignatureRule, SignedField,
     };
-    use crate::testing::builders;
 
     fn pattern(text: &str) -> SubjectPattern {
         SubjectPattern::parse(text).unwrap()
@@ -419,7 +421,7 @@ mod tests {
     #[test]
     fn every_check_speaks_for_itself() {
         let settings = settings();
-        let found = explain(&settings, &builders::envelope(1).payload("12345").build());
+        let found = explain(&settings, &builder::envelope(1).payload("12345").build());
         assert_eq!(found.signature_rule, SignatureRuleFound::Rule(1));
         assert_eq!(
             reason(&found.authenticity),
@@ -447,7 +449,7 @@ mod tests {
     #[test]
     fn unreadable_values_for_other_subjects_are_no_obstacle() {
         assert!(Gate::open(settings()).is_err());
-        let open = builders::envelope(1)
+        let open = builder::envelope(1)
             .subject("src.open")
             .header("Nats-Sinks-Labels", "audit")
             .build();
@@ -456,14 +458,14 @@ mod tests {
             assert!(matches!(finding, Finding::Passes), "{finding:?}");
         }
         assert_eq!(found.signature_rule, SignatureRuleFound::Rule(0));
-        let other = builders::envelope(1)
+        let other = builder::envelope(1)
             .subject("other.a")
             .payload("12345")
             .build();
         let found = explain(&settings(), &other);
         assert!(matches!(found.authenticity, Finding::CannotJudge(_)));
         assert_eq!(reason(&found.size), Some(ReasonCode::PayloadTooLarge));
-        let none = explain(&settings(), &builders::envelope(1).subject("x").build());
+        let none = explain(&settings(), &builder::envelope(1).subject("x").build());
         assert_eq!(
             none.signature_rule,
             SignatureRuleFound::None { allowed: false }
@@ -478,7 +480,7 @@ mod tests {
     fn malformed_metadata_is_told_by_the_check_whose_turn_it_is() {
         let mut settings = settings();
         settings.authenticity = Authenticity::NotRequired;
-        let envelope = builders::envelope(1)
+        let envelope = builder::envelope(1)
             .header("Nats-Sinks-Mission-Metadata", "{")
             .build();
         let found = explain(&settings, &envelope);

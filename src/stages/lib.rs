@@ -9,36 +9,26 @@
 //! The gate also counts how often each rule and each field path (such as `payload.id`) matches, so
 //! that the pipeline can warn of those that never do; see `watch`.
 
-#[cfg(feature = "testing")]
 pub mod authenticity;
-#[cfg(not(feature = "testing"))]
-pub(crate) mod authenticity;
-pub(crate) mod coverage;
-pub(crate) mod encryption;
-pub(crate) mod explain;
-#[cfg(feature = "testing")]
+pub mod coverage;
+pub mod encryption;
+pub mod explain;
 pub mod metadata;
-#[cfg(not(feature = "testing"))]
-pub(crate) mod metadata;
-#[cfg(feature = "testing")]
 pub mod policy;
-#[cfg(not(feature = "testing"))]
-pub(crate) mod policy;
-pub(crate) mod protection;
+pub mod protection;
 mod settings;
 mod size;
-pub(crate) mod transform;
-pub(crate) mod watch;
+pub mod transform;
+pub mod watch;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use jetsink_delivery::{self as delivery, Effect, Judgement, Rejection, Verdict};
+use jetsink_message::envelope::{Envelope, SharedMetadata};
+use jetsink_message::record::{Content, JsonBody, Record};
 use parking_lot::{Mutex, RwLock};
 use roaring::RoaringTreemap;
-
-pub use settings::GateSettings;
-pub(crate) use settings::{SizeLimits, UnmatchedSubjectAction};
-pub(crate) use watch::RuleContext;
 
 use self::authenticity::{AuthenticityCheck, KeyRingError};
 use self::encryption::{Encryption, EncryptionError};
@@ -46,9 +36,10 @@ use self::metadata::{MetadataReader, ParsedMetadata};
 use self::policy::{Permitted, PolicyCheck, PolicyError};
 use self::transform::{Transform, TransformError};
 use self::watch::{Horizon, ReachableSubjects, RuleMismatch, SinkWatch, SubjectWatch};
-use crate::delivery::{self, Effect, Judgement, Rejection, Verdict};
-use crate::message::envelope::{Envelope, SharedMetadata};
-use crate::message::record::{Content, JsonBody, Record};
+pub use settings::GateSettings;
+pub use settings::SizeLimits;
+pub(crate) use settings::UnmatchedSubjectAction;
+pub use watch::RuleContext;
 
 /// The stages that each message passes before the sink.
 #[derive(Debug)]
@@ -119,7 +110,7 @@ impl Gate {
     }
 
     /// Makes the gate also count the matches of the field paths in the sink's settings.
-    pub(crate) fn with_context(self, context: &RuleContext) -> Self {
+    pub fn with_context(self, context: &RuleContext) -> Self {
         Self {
             sink_watch: SinkWatch::new(context),
             context: context.clone(),
@@ -129,7 +120,7 @@ impl Gate {
 
     /// Suppresses "never matched" warnings for the sink's field paths that the Protobuf schemas of
     /// `rules` declare. Call it after [`with_context`](Self::with_context).
-    pub(crate) fn with_schemas(self, rules: &transform::TransformSettings) -> Self {
+    pub fn with_schemas(self, rules: &transform::TransformSettings) -> Self {
         Self {
             declared_paths: watch::DeclaredPaths::new(rules, &self.context),
             ..self
@@ -137,22 +128,22 @@ impl Gate {
     }
 
     /// Notes which subjects the bound stream and durable can deliver.
-    pub(crate) fn note_reach(&self, reach: ReachableSubjects) {
+    pub fn note_reach(&self, reach: ReachableSubjects) {
         *self.reach.lock() = reach;
     }
 
     /// Notes which messages the bound durable lists as replaced.
-    pub(crate) fn note_replaced(&self, sequences: RoaringTreemap) {
+    pub fn note_replaced(&self, sequences: RoaringTreemap) {
         *self.replaced.write() = sequences;
     }
 
-    pub(crate) fn reach(&self) -> ReachableSubjects {
+    pub fn reach(&self) -> ReachableSubjects {
         self.reach.lock().clone()
     }
 
     /// Returns the match counts of each rule and field path. A reload resets the counts of the
     /// rules.
-    pub(crate) fn readings(&self) -> Vec<watch::MatchReport> {
+    pub fn readings(&self) -> Vec<watch::MatchReport> {
         let stages = self.stages();
         let of_rules = stages
             .subject_watch
@@ -167,22 +158,22 @@ impl Gate {
 
     /// How many messages `transform.where` has skipped because they lack one of its fields, since
     /// the last call or reload.
-    pub(crate) fn take_lacking_field_count(&self) -> u64 {
+    pub fn take_lacking_field_count(&self) -> u64 {
         self.stages().transform.take_lacking_field_count()
     }
 
     /// The payload fields that no column has read so far.
-    pub(crate) fn fields_without_column(&self) -> watch::unmapped::FieldsWithoutColumn {
+    pub fn fields_without_column(&self) -> watch::unmapped::FieldsWithoutColumn {
         self.sink_watch.fields_without_column()
     }
 
     /// Those of them that the setting `known_fields` does not list.
-    pub(crate) fn unknown_fields(&self) -> watch::unmapped::FieldsWithoutColumn {
+    pub fn unknown_fields(&self) -> watch::unmapped::FieldsWithoutColumn {
         self.sink_watch.unknown_fields(&self.context)
     }
 
     /// The rules and paths that cannot match, have never matched, or have stopped matching.
-    pub(crate) fn mismatches(&self, horizon: Horizon) -> Vec<RuleMismatch> {
+    pub fn mismatches(&self, horizon: Horizon) -> Vec<RuleMismatch> {
         let stages = self.stages();
         let rules = stages.subject_watch.rules();
         let flaws = watch::flaws_of_subjects(rules, &self.reach.lock(), &self.context);
@@ -191,7 +182,7 @@ impl Gate {
 
     /// The security checks that are off. The daemon logs them at start.
     #[must_use]
-    pub(crate) fn absent_checks(&self) -> Vec<&'static str> {
+    pub fn absent_checks(&self) -> Vec<&'static str> {
         let stages = self.stages();
         let authenticity = stages.authenticity.is_off().then_some("authenticity");
         let policy = stages.policy.is_off().then_some("policy");
@@ -203,7 +194,7 @@ impl Gate {
     /// # Errors
     /// A key or a schema cannot be read or used, or a new `keep` would lose messages. The old
     /// checks stay in use.
-    pub(crate) fn replace(&self, settings: GateSettings) -> Result<(), GateError> {
+    pub fn replace(&self, settings: GateSettings) -> Result<(), GateError> {
         let new_stages = Arc::new(Stages::open(settings)?);
         let mut stages = self.stages.write();
         if new_stages.transform.needs_kept_source && self.source_may_delete.load(Ordering::Relaxed)
@@ -216,7 +207,7 @@ impl Gate {
 
     /// Notes whether the stream is known to keep acknowledged messages, for later calls of
     /// [`replace`](Self::replace). Returns whether the present rules require such a stream.
-    pub(crate) fn note_source(&self, keeps_settled: bool) -> bool {
+    pub fn note_source(&self, keeps_settled: bool) -> bool {
         let stages = self.stages.write();
         self.source_may_delete
             .store(!keeps_settled, Ordering::Relaxed);
@@ -225,12 +216,12 @@ impl Gate {
 
     /// The ids of the keys in use, each once, in the order of the rules.
     #[must_use]
-    pub(crate) fn key_ids(&self) -> Vec<String> {
+    pub fn key_ids(&self) -> Vec<String> {
         self.stages().authenticity.key_ids()
     }
 
     /// Drops the data keys of encryption, so that memory holds nothing that opens earlier records.
-    pub(crate) fn forget_data_keys(&self) {
+    pub fn forget_data_keys(&self) {
         self.stages().encryption.forget_data_keys();
     }
 

@@ -5,20 +5,20 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use jetsink_base::subject::SubjectPattern;
 use serde::{Deserialize, Serialize};
 
 use super::GateSettings;
 use super::authenticity::Authenticity;
 use super::policy::Policy;
-pub(crate) use super::transform::HiddenValue;
+pub use super::transform::HiddenValue;
 use super::transform::HidingRule;
 use super::watch::ReachableSubjects;
-use crate::base::subject::SubjectPattern;
 
 /// The rules that keep values out of a destination, without keys and expressions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Protection {
+pub struct Protection {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     hidden: Vec<HidingRule>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -53,18 +53,18 @@ impl GuardedSubject {
 
 /// Values that are protected, or no longer are.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct ProtectedValues {
+pub struct ProtectedValues {
     /// Each hidden value, with the subjects concerned.
-    pub(crate) hidden: BTreeMap<HiddenValue, Vec<SubjectPattern>>,
-    pub(crate) encrypted: Vec<SubjectPattern>,
+    pub hidden: BTreeMap<HiddenValue, Vec<SubjectPattern>>,
+    pub encrypted: Vec<SubjectPattern>,
     /// The subjects whose messages need a signature.
-    pub(crate) signed: Vec<SubjectPattern>,
+    pub signed: Vec<SubjectPattern>,
     /// The subjects on which a policy is enforced.
-    pub(crate) under_policy: Vec<SubjectPattern>,
+    pub under_policy: Vec<SubjectPattern>,
 }
 
 impl Protection {
-    pub(crate) fn of(settings: &GateSettings) -> Self {
+    pub fn of(settings: &GateSettings) -> Self {
         let signed = match &settings.authenticity {
             Authenticity::Required(check) => {
                 let rules = check.rules.iter();
@@ -89,16 +89,12 @@ impl Protection {
     }
 
     /// Everything that these rules protect.
-    pub(crate) fn values(&self) -> ProtectedValues {
+    pub fn values(&self) -> ProtectedValues {
         self.exposed_by(&Self::default(), &ReachableSubjects::default())
     }
 
     /// What these rules protect, and `successor` does not.
-    pub(crate) fn exposed_by(
-        &self,
-        successor: &Self,
-        reach: &ReachableSubjects,
-    ) -> ProtectedValues {
+    pub fn exposed_by(&self, successor: &Self, reach: &ReachableSubjects) -> ProtectedValues {
         let mut exposed = ProtectedValues::default();
         if self == successor {
             return exposed;
@@ -139,7 +135,7 @@ impl Protection {
 
     /// The hidden values of the payloads that are not encrypted. `needs_encryption_rule`: a message
     /// without such a rule does not get into the pipeline.
-    pub(crate) fn hidden_in_plain_payloads(
+    pub fn hidden_in_plain_payloads(
         &self,
         reach: &ReachableSubjects,
         needs_encryption_rule: bool,
@@ -160,7 +156,7 @@ impl Protection {
     }
 
     /// Replaces each path by a short digest.
-    pub(crate) fn digest_names(&mut self) {
+    pub fn digest_names(&mut self) {
         self.hidden.iter_mut().for_each(HidingRule::digest_names);
     }
 

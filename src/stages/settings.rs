@@ -1,6 +1,8 @@
 //! The combined settings of the stages that a message passes before the sink, the size limits
 //! (`[size_policy]`), and the search for rules that an earlier rule shadows.
 
+use jetsink_base::subject::SubjectPattern;
+use jetsink_base::value::{ByteSize, Checks};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -9,13 +11,11 @@ use super::encryption::EncryptionSettings;
 use super::metadata::MetadataSettings;
 use super::policy::Policy;
 use super::transform::TransformSettings;
-use crate::base::subject::SubjectPattern;
-use crate::base::value::{ByteSize, Checks};
 
 /// Limits of sizes. A value above its limit is a violation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct SizeLimits {
+pub struct SizeLimits {
     /// The size of the payload.
     #[serde(with = "ByteSize")]
     pub max_payload_bytes: usize,
@@ -54,7 +54,7 @@ pub(crate) struct SizeLimits {
 
 impl SizeLimits {
     /// Finds limits that do not fit together.
-    pub(crate) fn check_values(&self, checks: &mut Checks<'_>) {
+    pub fn check_values(&self, checks: &mut Checks<'_>) {
         let headers = ("max_headers_bytes", self.max_headers_bytes);
         let labels = ("max_labels_bytes", self.max_labels_bytes);
         let record = (
@@ -111,47 +111,23 @@ impl Default for SizeLimits {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GateSettings {
     /// The first check.
-    pub(crate) authenticity: Authenticity,
+    pub authenticity: Authenticity,
     /// The second check.
-    pub(crate) size: SizeLimits,
+    pub size: SizeLimits,
     /// The third check.
-    pub(crate) policy: Policy,
+    pub policy: Policy,
     /// Where the metadata comes from.
-    pub(crate) metadata: MetadataSettings,
+    pub metadata: MetadataSettings,
     /// The rules that skip or change messages after the checks.
-    pub(crate) transform: TransformSettings,
+    pub transform: TransformSettings,
     /// The last stage.
-    pub(crate) encryption: EncryptionSettings,
-}
-
-#[cfg(feature = "testing")]
-impl GateSettings {
-    /// Replaces `[message_authenticity]`.
-    #[must_use]
-    pub fn with_authenticity(self, authenticity: Authenticity) -> Self {
-        Self {
-            authenticity,
-            ..self
-        }
-    }
-
-    /// Replaces `[message_metadata]`.
-    #[must_use]
-    pub fn with_metadata(self, metadata: MetadataSettings) -> Self {
-        Self { metadata, ..self }
-    }
-
-    /// Replaces `[pre_sink_policy]`.
-    #[must_use]
-    pub fn with_policy(self, policy: Policy) -> Self {
-        Self { policy, ..self }
-    }
+    pub encryption: EncryptionSettings,
 }
 
 /// What happens to a message that no rule covers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-pub enum UnmatchedSubjectAction {
+pub(crate) enum UnmatchedSubjectAction {
     /// jetsink rejects the message.
     #[default]
     Reject,

@@ -5,15 +5,15 @@
 //! happens only if a cheap upper bound does not already show that the record fits.
 
 use bytes::Bytes;
+use jetsink_base::position::Position;
+use jetsink_base::reason::{ErrorType, ReasonCode, Stage};
+use jetsink_delivery::Rejection;
+use jetsink_message::envelope::{Body, Envelope, Headers, Metadata, RequestKey, SharedMetadata};
+use jetsink_message::record::{JsonBody, PayloadMode, RecordContent, RecordEncoder};
 
 use super::authenticity::Authentic;
 use super::metadata::MetadataHeaders;
 use super::settings::SizeLimits;
-use crate::base::position::Position;
-use crate::base::reason::{ErrorType, ReasonCode, Stage};
-use crate::delivery::Rejection;
-use crate::message::envelope::{Body, Envelope, Headers, Metadata, RequestKey, SharedMetadata};
-use crate::message::record::{JsonBody, PayloadMode, RecordContent, RecordEncoder};
 
 /// An upper bound for the bytes of a record without its texts, and for the envelope around a
 /// payload.
@@ -253,13 +253,13 @@ fn too_large(size: usize, limit: usize, text: &str, reason: ReasonCode) -> Box<R
 
 #[cfg(test)]
 mod tests {
+    use jetsink_base::clock::Timestamp;
+    use jetsink_message::envelope::{Headers, SourceNames};
     use proptest::prelude::{any, prop, prop_assert, proptest};
 
     use super::super::authenticity::{Authenticity, AuthenticityCheck};
     use super::super::metadata::{MetadataReader, MetadataSettings};
     use super::*;
-    use crate::base::clock::Timestamp;
-    use crate::message::envelope::{Headers, SourceNames};
 
     fn envelope(payload: &[u8], lines: &[(&str, &str)]) -> Envelope {
         let mut headers = Headers::new();

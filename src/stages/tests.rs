@@ -1,10 +1,11 @@
 //! The gate as a whole.
 
+use jetsink_base::clock::Timestamp;
+use jetsink_base::reason::ReasonCode;
+use jetsink_delivery::Gate as _;
+use jetsink_message::envelope::{Body, Headers, SharedMetadata, SourceNames};
+
 use super::*;
-use crate::base::clock::Timestamp;
-use crate::base::reason::ReasonCode;
-use crate::delivery::Gate as _;
-use crate::message::envelope::{Body, Headers, SharedMetadata, SourceNames};
 
 fn envelope(payload: Vec<u8>, headers: Headers) -> Envelope {
     Envelope {
@@ -62,7 +63,7 @@ fn new_checks_replace_all_old_ones_or_none() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("schema.json");
     let mut rule =
-        policy::PolicyRule::new(crate::base::subject::SubjectPattern::parse(">").unwrap());
+        policy::PolicyRule::new(jetsink_base::subject::SubjectPattern::parse(">").unwrap());
     rule.json_schema = Some(path.clone());
     let rules = policy::PolicySettings {
         only_warns: false,

@@ -1,10 +1,10 @@
 //! The labels of metrics. Their values come from closed sets, so the number of series is bounded.
 
+use jetsink_base::closed_set;
+use jetsink_base::reason::{ReasonCode, Stage};
+use jetsink_diagnostics::{NotReady, Warning};
+
 use super::measures::Label;
-use crate::base::closed_set::closed_set;
-use crate::base::reason::{ReasonCode, Stage};
-use crate::diagnostics::NotReady;
-use crate::diagnostics::Warning;
 
 closed_set! {
     /// Why a dead letter is not confirmed.
@@ -228,6 +228,14 @@ fn usual_stage(reason: ReasonCode) -> Stage {
         .iter()
         .find(|(last, _)| reason <= *last)
         .map_or(Stage::Delivery, |(_, stage)| *stage)
+}
+
+impl PullStatus {
+    /// Whether the pull has ended.
+    #[must_use]
+    pub const fn ends_pull(self) -> bool {
+        !matches!(self, Self::IdleHeartbeat)
+    }
 }
 
 #[cfg(test)]

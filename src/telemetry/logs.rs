@@ -1,10 +1,10 @@
 //! Logs on standard error, as text or as JSON lines.
 
 use std::any::Any;
-use std::io::Stderr;
-use std::io::Write as _;
+use std::io::{Stderr, Write as _};
 use std::panic::PanicHookInfo;
 
+use jetsink_base::terminal::Colours;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::layer::SubscriberExt as _;
@@ -14,7 +14,6 @@ use super::log_writer::LogWriter;
 use super::pipeline_field::{InJson, InText};
 use super::settings::{LogFormat, LoggingSettings};
 use super::{Counter, TerminalView};
-use crate::base::terminal::Colours;
 
 /// The log target of the NATS client.
 const CLIENT: &str = "async_nats";
@@ -64,7 +63,7 @@ pub fn init(settings: &LoggingSettings, left_out: Counter) -> Result<(), LogsErr
 }
 
 /// As [`init`], but `view` gets the events and decides what a person sees of them.
-pub(crate) fn init_for_terminal(view: &TerminalView, left_out: Counter) -> Result<(), LogsError> {
+pub fn init_for_terminal(view: &TerminalView, left_out: Counter) -> Result<(), LogsError> {
     let writer = LogWriter::new(std::io::stderr(), left_out);
     view.write_to(writer.clone());
     tracing_subscriber::registry()
@@ -80,7 +79,7 @@ pub(crate) fn init_for_terminal(view: &TerminalView, left_out: Counter) -> Resul
 ///
 /// # Errors
 /// [`LogsError::Filter`], with an explanation for the operator.
-pub fn check_filter(text: &str) -> Result<(), LogsError> {
+pub(crate) fn check_filter(text: &str) -> Result<(), LogsError> {
     filter(text).map(|_| ())
 }
 
@@ -110,10 +109,23 @@ fn filter(text: &str) -> Result<EnvFilter, LogsError> {
     let all: Vec<_> = quiet_client(&directives)
         .into_iter()
         .chain(without_client_trace(&directives))
+        .map(|directive| with_crate_name(&directive))
         .collect();
     EnvFilter::builder()
         .parse(all.join(","))
         .map_err(|error| LogsError::Filter(error.to_string()))
+}
+
+/// A filter names a part of jetsink by its directory, as in `jetsink::nats`. The targets of that part
+/// begin with the name of its crate, `jetsink_nats`.
+fn with_crate_name(directive: &str) -> String {
+    match directive.strip_prefix("jetsink::") {
+        Some(part) => match part.strip_prefix("sinks::") {
+            Some(sink) => format!("jetsink_sinks_{sink}"),
+            None => format!("jetsink_{part}"),
+        },
+        None => directive.to_owned(),
+    }
 }
 
 /// Other programs call the level `warn` `warning`.
@@ -211,6 +223,26 @@ mod tests {
             "info, async_nats=warn",
         ] {
             check_filter(text).unwrap();
+        }
+    }
+
+    #[test]
+    fn a_filter_names_a_part_by_its_directory_or_its_crate() {
+        for (written, read) in [
+            ("jetsink::nats=debug", "jetsink_nats=debug"),
+            (
+                "jetsink::runner::batch_log=debug",
+                "jetsink_runner::batch_log=debug",
+            ),
+            ("jetsink::sinks=debug", "jetsink_sinks=debug"),
+            (
+                "jetsink::sinks::http::url=warn",
+                "jetsink_sinks_http::url=warn",
+            ),
+            ("jetsink_nats=debug", "jetsink_nats=debug"),
+            ("jetsink=trace", "jetsink=trace"),
+        ] {
+            assert_eq!(filter(written).unwrap().to_string(), read);
         }
     }
 

@@ -104,15 +104,8 @@ impl<L: Label> CounterBy<L> {
         self.used.lock().insert(values);
     }
 
-    /// The count since the start.
-    #[cfg(feature = "testing")]
-    #[must_use]
-    pub fn value(&self, label: L) -> u64 {
-        self.counters.with_label_values(&label.values()).get()
-    }
-
     /// The counts above zero by the value of one label, whatever the others are.
-    pub(crate) fn counts_by(&self, name: &str) -> BTreeMap<String, u64> {
+    pub fn counts_by(&self, name: &str) -> BTreeMap<String, u64> {
         let mut counts = BTreeMap::new();
         let position = L::NAMES.iter().position(|known| *known == name);
         for values in self.used.lock().iter() {
@@ -160,7 +153,7 @@ impl<L: Label> GaugeBy<L> {
     }
 
     /// Sets the value of this label.
-    pub fn set(&self, label: L, value: impl Into<f64>) {
+    pub(crate) fn set(&self, label: L, value: impl Into<f64>) {
         self.0.with_label_values(&label.values()).set(value.into());
     }
 
@@ -194,7 +187,7 @@ impl PipelineInfo {
     }
 
     /// Replaces the series.
-    pub(crate) fn set(&self, stream: &str, durable: &str) {
+    pub fn set(&self, stream: &str, durable: &str) {
         self.0.reset();
         self.0.with_label_values(&[stream, durable]).set(1);
     }

@@ -4,12 +4,13 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use jetsink_base::reason::{ReasonCode, Stage};
+use jetsink_diagnostics::{NotReady, Warning};
 #[cfg(target_os = "linux")]
 use prometheus::process_collector::ProcessCollector;
 use prometheus::proto::{MetricFamily, MetricType};
 use prometheus::{IntGauge, IntGaugeVec, Opts, Registry, TextEncoder};
 
-use super::build::COMMIT;
 use super::health::Health;
 use super::labels::{
     AdvisoryOutcome, BatchEnd, Pause, PublishFailure, PullStatus, Reload, StreamLimit,
@@ -19,9 +20,7 @@ use super::measures::{
     SizeHistogram,
 };
 use super::partition::Role;
-use crate::base::reason::{ReasonCode, Stage};
-use crate::diagnostics::NotReady;
-use crate::diagnostics::Warning;
+use super::version::commit;
 
 /// Why the metrics could not be set up or shown.
 #[derive(Debug, thiserror::Error)]
@@ -272,7 +271,7 @@ impl Metrics {
             "jetsink_build_info",
             "Always 1; the labels describe the build.",
         )
-        .const_label("commit", COMMIT)
+        .const_label("commit", commit())
         .const_label("version", env!("CARGO_PKG_VERSION"));
         let build_info = IntGauge::with_opts(options)?;
         build_info.set(1);
@@ -283,13 +282,13 @@ impl Metrics {
     }
 
     /// The metrics of one pipeline of a directory. Each has the label `pipeline`.
-    pub(crate) fn of_pipeline(name: &str) -> Result<Self, MetricsError> {
+    pub fn of_pipeline(name: &str) -> Result<Self, MetricsError> {
         let labels = HashMap::from([("pipeline".to_owned(), name.to_owned())]);
         Self::register(Registry::new_custom(None, Some(labels))?)
     }
 
     /// The metrics of one partition. Each has the label `partition`.
-    pub(crate) fn of_partition(number: u32) -> Result<Self, MetricsError> {
+    pub fn of_partition(number: u32) -> Result<Self, MetricsError> {
         let labels = HashMap::from([("partition".to_owned(), number.to_string())]);
         let registry = Registry::new_custom(None, Some(labels))?;
         let help = "1 for the role that this daemon has for the partition.";
@@ -302,16 +301,16 @@ impl Metrics {
     }
 
     /// Notes whether the gauges of the durable are current. Before its first poll they are zero.
-    pub(crate) fn note_backlog_known(&self, is_known: bool) {
+    pub fn note_backlog_known(&self, is_known: bool) {
         self.knows_backlog.store(is_known, Ordering::Release);
     }
 
-    pub(crate) fn knows_backlog(&self) -> bool {
+    pub fn knows_backlog(&self) -> bool {
         self.knows_backlog.load(Ordering::Acquire)
     }
 
     /// Zeroes the gauges of messages in flight or waiting, after their pipeline has ended.
-    pub(crate) fn clear_activity(&self) {
+    pub fn clear_activity(&self) {
         self.note_backlog_known(false);
         for gauge in [
             &self.pinned,
@@ -365,7 +364,7 @@ impl Metrics {
     }
 
     /// The metrics of the process from `self`, and all others from the pipelines of a directory.
-    pub(crate) fn encode_with_pipelines<'a>(
+    pub fn encode_with_pipelines<'a>(
         &self,
         pipelines: impl Iterator<Item = (&'a Self, &'a Health)>,
     ) -> Result<String, MetricsError> {

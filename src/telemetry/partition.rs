@@ -30,15 +30,15 @@ pub enum Holder {
 
 /// The state of one partition in this daemon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Assignment {
-    pub(crate) role: Role,
+pub struct Assignment {
+    pub role: Role,
     /// The number of the partition's home daemon.
-    pub(crate) home: u32,
-    pub(crate) holder: Holder,
+    pub home: u32,
+    pub holder: Holder,
 }
 
 impl Role {
-    pub(crate) const ALL: [Self; 3] = [Self::Home, Self::Guest, Self::Standby];
+    pub const ALL: [Self; 3] = [Self::Home, Self::Guest, Self::Standby];
 
     /// The stable text.
     #[must_use]

@@ -4,13 +4,12 @@
 
 use std::fmt;
 
+use jetsink_base::pipeline_name;
 use tracing::{Event, Subscriber};
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
-
-use crate::base::pipeline_name;
 
 /// For text. The field comes before the message, which can have several lines.
 #[derive(Debug)]

@@ -2,11 +2,10 @@
 
 use std::net::SocketAddr;
 
+use jetsink_base::value::address::is_host_name;
+use jetsink_base::value::{Address, Checks};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use crate::base::value::address::is_host_name;
-use crate::base::value::{Address, Checks};
 
 /// Logs, on standard error.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
@@ -95,7 +94,7 @@ impl AdminSettings {
 
 impl LoggingSettings {
     /// Whether a person reads the log as it is written.
-    pub(crate) fn is_for_terminal(&self) -> bool {
+    pub fn is_for_terminal(&self) -> bool {
         self.format == LogFormat::Text && std::io::IsTerminal::is_terminal(&std::io::stderr())
     }
 }

@@ -1,11 +1,11 @@
 //! Spans: the time from the arrival of a message until it is settled, if its trace is sampled (docs/guides/monitoring.md#traces).
 
+use jetsink_base::clock::{Clock as _, SystemClock, Timestamp};
+use jetsink_base::reason::ReasonCode;
+use jetsink_message::envelope::{Envelope, SpanIds, TraceParent};
 use tokio::sync::mpsc;
 
 use super::measures::Counter;
-use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::base::reason::ReasonCode;
-use crate::message::envelope::{Envelope, SpanIds, TraceParent};
 
 /// The largest number of spans that wait for the collector. jetsink drops and counts further ones.
 const MAX_QUEUED_SPANS: usize = 2048;

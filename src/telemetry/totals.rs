@@ -3,22 +3,23 @@
 use std::fmt;
 use std::iter::Sum;
 
+use jetsink_base::text::counted;
+
 use super::Metrics;
-use crate::base::text::counted;
 
 /// How many messages this process has settled, by outcome.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct MessageTotals {
-    pub(crate) stored: u64,
+pub struct MessageTotals {
+    pub stored: u64,
     /// Messages that the transform skipped, and deletion markers.
-    pub(crate) skipped: u64,
+    pub skipped: u64,
     /// Skipped messages that lack a field of `transform.where`.
     pub(crate) lacking_field: u64,
-    pub(crate) dead_letters: u64,
+    pub dead_letters: u64,
 }
 
 impl MessageTotals {
-    pub(crate) fn of(metrics: &Metrics) -> Self {
+    pub fn of(metrics: &Metrics) -> Self {
         Self {
             stored: metrics.messages_committed.value(),
             skipped: metrics.messages_skipped.value() + metrics.markers_acknowledged.value(),
@@ -28,12 +29,12 @@ impl MessageTotals {
     }
 
     /// A sentence for a summary, if some messages lacked a field.
-    pub(crate) fn remark(self) -> Option<String> {
+    pub fn remark(self) -> Option<String> {
         let messages = counted(self.lacking_field, "skipped message");
         (self.lacking_field > 0).then(|| format!("{messages} lacked a field of --where."))
     }
 
-    pub(crate) const fn settled(self) -> u64 {
+    pub const fn settled(self) -> u64 {
         self.stored + self.skipped + self.dead_letters
     }
 }

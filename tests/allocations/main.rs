@@ -2,21 +2,16 @@
 //! depend on the machine, and cost more than anything else on this path.
 
 #[cfg(test)]
-#[path = "../support/mod.rs"]
-#[expect(dead_code, unused_imports, reason = "other targets use more")]
-mod support;
-
-#[cfg(test)]
 mod tests {
     use std::alloc::System;
     use std::time::Duration;
 
     use async_nats::ConnectOptions;
+    use jetsink_harness::wait::eventually_every;
+    use jetsink_harness::{Client, Server, ServerPlan, Settings};
     use rustix::process::{Signal, getpid, kill_process};
     use serde_json::json;
     use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
-
-    use crate::support::{Client, Server, ServerPlan, Settings, wait::eventually_every};
 
     #[global_allocator]
     static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
@@ -63,8 +58,7 @@ mod tests {
             );
         let file = folder.path().join("jetsink.toml");
         std::fs::write(&file, settings.text()).unwrap();
-        let loaded =
-            jetsink::config::load(&file, &jetsink::config::Environment::default()).unwrap();
+        let loaded = jetsink_config::load(&file, &jetsink_config::Environment::default()).unwrap();
 
         let region = Region::new(ALLOCATOR);
         let daemon = std::thread::spawn(move || jetsink::app::run(file, loaded));

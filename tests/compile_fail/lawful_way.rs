@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use jetsink::base::clock::Timestamp;
-use jetsink::delivery::{
+use jetsink_base::clock::Timestamp;
+use jetsink_delivery::{
     BatchOrder, DeadLetterPublisher, Gate, Received, Rejected, Screened, Settlement, Sink, Turn,
     write,
 };

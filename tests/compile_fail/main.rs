@@ -16,7 +16,7 @@ mod seal {
 
     use serde_json::Value;
 
-    /// The newest library that cargo has built of jetsink, since older ones may have older code. An `.rmeta` without its `.rlib`
+    /// The newest library that cargo has built of lib.rs, since older ones may have older code. An `.rmeta` without its `.rlib`
     /// is from `cargo check`. A program that is compiled with it does not find the other libraries.
     fn library() -> PathBuf {
         let this = std::env::current_exe().unwrap();
@@ -25,7 +25,7 @@ mod seal {
             .map(|entry| entry.unwrap().path());
         let own = files.filter(|path| {
             let name = path.file_name().unwrap().to_string_lossy();
-            name.starts_with("libjetsink-") && name.ends_with(".rlib")
+            name.starts_with("libjetsink_compile_fail-") && name.ends_with(".rlib")
         });
         let newest =
             own.max_by_key(|path| fs::metadata(path).and_then(|file| file.modified()).unwrap());
@@ -90,7 +90,7 @@ mod seal {
     #[test]
     fn attempts_to_break_the_seal_do_not_compile() {
         let library = library();
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/compile_fail/programs");
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("programs");
         let mut count = 0;
         for program in fs::read_dir(folder)
             .unwrap()

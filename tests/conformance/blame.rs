@@ -4,14 +4,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_delivery::{BoxFuture, Guarantee};
 use tokio::time::{Instant, sleep};
 
 use super::injected::Injected;
 use super::pipeline::Pipeline;
 use super::{DEADLINE, Rig, sorted};
-use crate::delivery::{BoxFuture, Guarantee};
 
-/// How the destination treats the messages of [`message`](super::message).
+/// How the destination treats the messages of [`message`](jetsink_sinks_kit::conformance::message).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Behaviour {
     /// It stores them all.

@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_delivery::Sink;
+use jetsink_disposition::GiveUpAfter;
 use tokio::time::{Instant, sleep};
 
 use super::DEADLINE;
 use super::blame::until;
 use super::pipeline::Pipeline;
-use crate::delivery::Sink;
-use crate::disposition::GiveUpAfter;
 
 const LIMIT: Duration = Duration::from_secs(1);
 /// The verdict needs evidence from many writes, which take long at a slow sink on a busy machine.

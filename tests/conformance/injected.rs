@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::backoff::Rng;
+use jetsink_delivery::{BoxFuture, Memory, Sink, SinkProfile, Turn, WriteBatch, WriteReport};
+use jetsink_disposition::Fault;
 use parking_lot::Mutex;
 
 use super::blame::{Behaviour, Misbehave};
-use crate::base::backoff::Rng;
-use crate::delivery::{BoxFuture, Memory, Sink, SinkProfile, Turn, WriteBatch, WriteReport};
-use crate::disposition::Fault;
 
 pub(super) struct Injected {
     sink: Arc<dyn Sink>,

@@ -6,7 +6,7 @@
     clippy::indexing_slicing,
     clippy::panic,
     clippy::future_not_send,
-    reason = "a part that fails ends the test, in a build with the feature `testing` as well"
+    reason = "a part that fails ends the test"
 )]
 
 pub mod blame;
@@ -19,15 +19,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use super::builders::OpenGate;
-use crate::delivery::{
+use jetsink_delivery::{
     Admitted, BatchOrder, Guarantee, Received, Sink, Turn, TurnQueue, WriteOutcome, write,
 };
-use crate::disposition::Fault;
-use crate::message::envelope::{Envelope, Incarnation};
-pub use crate::sinks::kit::conformance::{EPOCH, large_message, message, messages};
-use crate::sinks::kit::conformance::{REDELIVERIES, Redelivery};
+use jetsink_disposition::Fault;
+use jetsink_doubles::builders::OpenGate;
+use jetsink_message::envelope::{Envelope, Incarnation};
+use jetsink_sinks_kit::conformance::{REDELIVERIES, Redelivery};
+
+pub use jetsink_sinks_kit::conformance::{EPOCH, large_message, message, messages};
 
 /// The deadline of a write, however slow the machine is.
 pub const DEADLINE: Duration = Duration::from_secs(120);
@@ -60,7 +60,9 @@ pub fn admit(envelopes: Vec<Envelope>) -> Vec<Admitted> {
     let receive = |envelope| Received::new(envelope, Bytes::from_static(b"reply"), Incarnation(1));
     envelopes
         .into_iter()
-        .map(|envelope| receive(envelope).screen(&OpenGate).admitted().unwrap())
+        .map(|envelope| {
+            jetsink_doubles::builders::admitted(receive(envelope).screen(&OpenGate)).unwrap()
+        })
         .collect()
 }
 

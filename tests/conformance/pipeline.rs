@@ -6,24 +6,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
-use tokio::sync::Notify;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::AbortOnDropHandle;
-
-use super::message;
-use crate::base::backoff::Backoff;
-use crate::base::clock::{SystemClock, Timestamp};
-use crate::delivery::{
+use jetsink_base::backoff::Backoff;
+use jetsink_base::clock::{SystemClock, Timestamp};
+use jetsink_delivery::{
     Acker, BoxFuture, Budget, Confirm, ConsumerFacts, ConsumerWatch, DeadLetterError,
     DeadLetterPublisher, Lease, Presence, PublishReceipt, Received, Rejection, Settled, Settlement,
     Sink, Source, SourceError,
 };
-use crate::disposition::GiveUpAfter;
-use crate::message::envelope::{Envelope, Identity, Incarnation};
-use crate::runner::{Binding, DeliverySettings, Durable, Ports, Runner};
-use crate::telemetry::{Health, Metrics};
-use crate::testing::builders::OpenGate;
+use jetsink_disposition::GiveUpAfter;
+use jetsink_doubles::builders::OpenGate;
+use jetsink_message::envelope::{Envelope, Identity, Incarnation};
+use jetsink_runner::{Binding, DeliverySettings, Durable, Ports, Runner};
+use jetsink_sinks_kit::conformance::message;
+use jetsink_telemetry::{Health, Metrics};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
 const INCARNATION: Incarnation = Incarnation(1);
 
@@ -71,7 +70,7 @@ impl Pipeline {
         let mut runner = Runner::new(ports, settings, (Arc::clone(&metrics), Health::new()), 1);
         let stream = Arc::new(Stream::default());
         let binding = Binding {
-            source: Box::new(Arc::clone(&stream)),
+            source: Box::new(Pulls(Arc::clone(&stream))),
             publisher: Arc::<Stream>::clone(&stream),
             acker: Arc::<Stream>::clone(&stream),
             watch: Arc::<Stream>::clone(&stream),
@@ -141,15 +140,18 @@ impl Stream {
     }
 }
 
-impl Source for Arc<Stream> {
+/// The side of the stream from which the runner pulls.
+struct Pulls(Arc<Stream>);
+
+impl Source for Pulls {
     fn pull(&mut self, budget: Budget) -> BoxFuture<'_, Result<Vec<Received>, SourceError>> {
         Box::pin(async move {
             loop {
-                let delivered = self.deliver(budget.messages);
+                let delivered = self.0.deliver(budget.messages);
                 if !delivered.is_empty() {
                     return Ok(delivered);
                 }
-                self.has_message.notified().await;
+                self.0.has_message.notified().await;
             }
         })
     }

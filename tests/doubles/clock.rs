@@ -1,8 +1,7 @@
 //! The wall clock of a simulation: it moves with tokio's clock.
 
+use jetsink_base::clock::{Clock, Timestamp};
 use tokio::time::Instant;
-
-use crate::base::clock::{Clock, Timestamp};
 
 /// 2026-01-01 UTC.
 const EPOCH: Timestamp = Timestamp(1_767_225_600_000_000_000);

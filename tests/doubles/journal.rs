@@ -5,12 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use jetsink_base::reason::ReasonCode;
+use jetsink_delivery::SettlementKind;
+use jetsink_message::envelope::{Identity, Incarnation};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
-
-use crate::base::reason::ReasonCode;
-use crate::delivery::SettlementKind;
-use crate::message::envelope::{Identity, Incarnation};
 
 /// One event.
 #[derive(Clone, Debug, PartialEq)]

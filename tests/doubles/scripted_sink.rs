@@ -12,20 +12,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use jetsink_base::backoff::Rng;
+use jetsink_base::reason::ReasonCode;
+use jetsink_delivery::{
+    BoxFuture, Guarantee, Memory, Sink, SinkLimits, SinkProfile, Turn, WriteBatch, WriteReport,
+};
+use jetsink_disposition::{Fault, Refusal};
+use jetsink_message::envelope::{Envelope, Identity};
+use jetsink_message::record::Record;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 pub use self::destinations::DestinationFault;
 use super::journal::{Journal, Step};
-use crate::base::backoff::Rng;
-use crate::base::reason::ReasonCode;
-use crate::delivery::{
-    BoxFuture, Guarantee, Memory, Sink, SinkLimits, SinkProfile, Turn, WriteBatch, WriteReport,
-};
-use crate::disposition::{Fault, Refusal};
-use crate::message::envelope::{Envelope, Identity};
-use crate::message::record::Record;
 
 /// How the whole sink behaves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -614,16 +614,18 @@ impl Memory for ScriptedSink {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_delivery::{BatchOrder, WriteOutcome, write};
+    use jetsink_message::envelope::builder;
+
     use super::*;
-    use crate::delivery::{BatchOrder, WriteOutcome, write};
-    use crate::testing::builders;
+    use crate::builders::Deliver as _;
 
     async fn outcome(
         warehouse: &Warehouse,
         sequences: std::ops::RangeInclusive<u64>,
     ) -> WriteOutcome {
         let records = sequences
-            .map(|sequence| builders::envelope(sequence).admitted())
+            .map(|sequence| builder::envelope(sequence).admitted())
             .collect();
         write(
             records,
@@ -689,7 +691,7 @@ mod tests {
         let warehouse = Warehouse::new(Journal::open(), Guarantee::AtLeastOnce);
         let sink = warehouse.open();
         sink.kill();
-        let records = vec![builders::envelope(1).admitted()];
+        let records = vec![builder::envelope(1).admitted()];
         let outcome = write(
             records,
             &*sink,

@@ -2,10 +2,9 @@
 
 use std::fs;
 
+use jetsink_harness::audit::{audit, counts, edit_records, files_below, finds_and_repairs, store};
+use jetsink_harness::{Daemon, RigPlan, Settings, eventually, jetsink, oversized, small};
 use serde_json::{Value, json};
-
-use crate::support::audit::{audit, counts, edit_records, files_below, finds_and_repairs, store};
-use crate::support::{Daemon, RigPlan, Settings, eventually, jetsink, oversized, small};
 
 const KEEP: &str = r#"
     [[transform.rules]]

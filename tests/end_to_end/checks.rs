@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use futures_util::StreamExt as _;
-use jetsink::base::reason::ReasonCode;
+use jetsink_base::reason::ReasonCode;
+use jetsink_harness::gate::gate_settings;
+use jetsink_harness::{Client, DEADLINE, Daemon, RawClient, RigPlan, sequences};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use crate::destination::Destination;
-use crate::support::gate::gate_settings;
-use crate::support::{Client, DEADLINE, Daemon, RawClient, RigPlan, sequences};
 
 const KEY: &str = "MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=";
 

@@ -1,7 +1,7 @@
 //! The daemon crashes at every crash point in turn. Afterwards every message is stored exactly once.
 
-use crate::support::crashes::{crash_at, rig_with_small_segments, survive_crashes};
-use crate::support::{
+use jetsink_harness::crashes::{crash_at, rig_with_small_segments, survive_crashes};
+use jetsink_harness::{
     Daemon, Rig, RigPlan, Settings, ensure, eventually_promptly, number_from_env, oversized,
     sequences,
 };

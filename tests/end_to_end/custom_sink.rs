@@ -3,11 +3,10 @@
 use std::fs;
 use std::path::Path;
 
-use rustix::process::Signal;
-
-use crate::support::{
+use jetsink_harness::{
     Daemon, Jetsink, Rig, RigPlan, Settings, ensure, eventually, eventually_promptly,
 };
+use rustix::process::Signal;
 
 const CANARY: &str = "canary";
 

@@ -1,8 +1,7 @@
 //! A rejected message is settled only after the server has confirmed its dead letter.
 
+use jetsink_harness::{Daemon, Rig, RigPlan, ensure, eventually, oversized, small};
 use serde_json::{Value, json};
-
-use crate::support::{Daemon, Rig, RigPlan, ensure, eventually, oversized, small};
 
 #[tokio::test]
 async fn with_a_full_stream_the_ack_waits_for_the_dead_letter() {

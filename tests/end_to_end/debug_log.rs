@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use jetsink_harness::{Daemon, RigPlan, sequences};
 use serde_json::{Value, json};
-
-use crate::support::{Daemon, RigPlan, sequences};
 
 /// Each step of a message: its name, and the line and the field that list its sequences.
 const STEPS: [(&str, &str, &str); 7] = [

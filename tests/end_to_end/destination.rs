@@ -1,9 +1,8 @@
 //! The sinks that need no other program.
 
+use jetsink_harness::{Endpoint, Rig, Settings, sequences};
 use rusqlite::{Connection, OpenFlags};
 use serde_json::Value;
-
-use crate::support::{Endpoint, Rig, Settings, sequences};
 
 pub(crate) enum Destination {
     Files,

@@ -1,7 +1,8 @@
 //! The daemon is killed in the middle of its work.
 
+use jetsink_harness::{Daemon, RigPlan, ensure, eventually_promptly, small};
+
 use crate::destination::Destination;
-use crate::support::{Daemon, RigPlan, ensure, eventually_promptly, small};
 
 #[tokio::test]
 async fn files_have_each_message_once() {

@@ -30,8 +30,4 @@ mod sink_failures;
 #[cfg(test)]
 mod stops;
 #[cfg(test)]
-#[path = "../support/mod.rs"]
-#[expect(dead_code, unused_imports, reason = "other targets use more")]
-mod support;
-#[cfg(test)]
 mod transform;

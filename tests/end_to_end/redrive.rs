@@ -3,16 +3,15 @@
 
 use std::collections::BTreeMap;
 
-use jetsink::base::reason::{ReasonCode, Stage};
-use jetsink::dead_letter::Format;
-use jetsink::testing::builders::envelope;
-use serde_json::json;
-use sha2::{Digest as _, Sha256};
-
-use crate::support::{
+use jetsink_base::reason::{ReasonCode, Stage};
+use jetsink_dead_letter::Format;
+use jetsink_harness::{
     Daemon, Rig, RigPlan, dlq, ensure, eventually, eventually_promptly, letter, oversized,
     start_dlq,
 };
+use jetsink_message::envelope::builder::envelope;
+use serde_json::json;
+use sha2::{Digest as _, Sha256};
 
 const SIZE: (Stage, ReasonCode) = (Stage::Size, ReasonCode::PayloadTooLarge);
 
@@ -395,9 +394,7 @@ async fn of_every_kind(rig: &Rig) {
         envelope(4).header("Cookie", "s").build(),
         envelope(5).header("A", &b"\xff"[..]).build(),
         envelope(6)
-            .source(jetsink::message::envelope::SourceNames::shared(
-                "OTHER", "w",
-            ))
+            .source(jetsink_message::envelope::SourceNames::shared("OTHER", "w"))
             .build(),
         envelope(7).payload(vec![b'x'; 2000]).build(),
     ];

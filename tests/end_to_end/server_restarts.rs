@@ -4,9 +4,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
+use jetsink_harness::{Daemon, Rig, RigPlan, ensure, eventually, eventually_promptly, records};
 use serde_json::Value;
-
-use crate::support::{Daemon, Rig, RigPlan, ensure, eventually, eventually_promptly, records};
 
 async fn rig() -> Rig {
     RigPlan::redelivering().start().await
@@ -25,7 +24,7 @@ fn numbered(from: u64, count: u64) -> Vec<Vec<u8>> {
 
 /// The sequence and the number of each stored message.
 fn pairs(directory: &Path) -> Vec<(u64, u64)> {
-    let pair = |record: &crate::support::Record| {
+    let pair = |record: &jetsink_harness::Record| {
         (
             record.sequence(),
             record.json["payload"]["number"].as_u64().unwrap(),

@@ -2,13 +2,12 @@
 //! key, no signature and no body, even at debug level.
 
 use async_nats::HeaderMap;
-use jetsink::message::envelope::Metadata;
-use jetsink::stages::authenticity::{
+use jetsink_harness::{Daemon, Rig, Settings, eventually};
+use jetsink_message::envelope::Metadata;
+use jetsink_stages::authenticity::{
     Algorithm, AuthenticityHeaders, SignedField, SigningInput, SigningKey,
 };
 use rustix::process::Signal;
-
-use crate::support::{Daemon, Rig, Settings, eventually};
 
 const FIELDS: &[SignedField] = &[SignedField::Subject, SignedField::MessageId];
 

@@ -4,8 +4,7 @@ use std::fs;
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
-
-use crate::support::{Daemon, Endpoint, Rig, RigPlan, sequences, small};
+use jetsink_harness::{Daemon, Endpoint, Rig, RigPlan, sequences, small};
 
 #[tokio::test]
 async fn one_message_that_the_sink_never_takes_costs_none_of_a_thousand_good_ones() {

@@ -1,8 +1,7 @@
 //! A stop loses no acknowledgement, so no message is written again after a deployment.
 
+use jetsink_harness::{Daemon, Rig, RigPlan, ensure, eventually, records, sequences, small};
 use rustix::process::Signal;
-
-use crate::support::{Daemon, Rig, RigPlan, ensure, eventually, records, sequences, small};
 
 const ROUNDS: u64 = 20;
 const MESSAGES: usize = 1000;

@@ -1,8 +1,7 @@
 //! Messages that a transform skips: on a work queue, after a reload, and in a redrive.
 
+use jetsink_harness::{Daemon, Rig, RigPlan, Settings, dlq, sequences};
 use rustix::process::Signal;
-
-use crate::support::{Daemon, Rig, RigPlan, Settings, dlq, sequences};
 
 fn with_keep(mut settings: Settings, condition: &str) -> Settings {
     let rules = format!("transform.rules = [{{ keep = '{condition}' }}]");

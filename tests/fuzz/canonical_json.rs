@@ -1,7 +1,7 @@
 //! Bounded JSON documents: no input makes the parser panic. The canonical form is JSON with the same content, and is its own
 //! canonical form.
 
-use jetsink::base::json::Object;
+use jetsink_base::json::Object;
 use serde_json::Value;
 
 pub(crate) fn check(data: &[u8]) {

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
-use jetsink::dead_letter::{Part, parse};
+use jetsink_dead_letter::{Part, parse};
 
 pub(crate) fn check(data: &[u8]) {
     let mut pieces = data.split(|byte| *byte == 0xff);

@@ -1,17 +1,17 @@
 //! Code that several targets share: an envelope, and settings of a gate with every check.
 #![allow(dead_code, reason = "not every target needs all of it")]
 
-use jetsink::base::clock::Timestamp;
-use jetsink::base::secret::{Secret, SecretSource};
-use jetsink::base::subject::SubjectPattern;
-use jetsink::message::envelope::{Body, Envelope, Headers, SharedMetadata, SourceNames};
-use jetsink::stages::GateSettings;
-use jetsink::stages::authenticity::{
+use jetsink_base::clock::Timestamp;
+use jetsink_base::secret::{Secret, SecretSource};
+use jetsink_base::subject::SubjectPattern;
+use jetsink_message::envelope::{Body, Envelope, Headers, SharedMetadata, SourceNames};
+use jetsink_stages::GateSettings;
+use jetsink_stages::authenticity::{
     Algorithm, Authenticity, AuthenticityHeaders, AuthenticityRule, AuthenticitySettings,
     KeySettings, SignatureRule, SignedField,
 };
-use jetsink::stages::metadata::{AllowedLabels, MetadataSettings, SecurityLabelSettings};
-use jetsink::stages::policy::{Policy, PolicyRule, PolicySettings};
+use jetsink_stages::metadata::{AllowedLabels, MetadataSettings, SecurityLabelSettings};
+use jetsink_stages::policy::{Policy, PolicyRule, PolicySettings};
 
 pub(crate) fn envelope(subject: &str, headers: Headers, payload: &[u8]) -> Envelope {
     Envelope {
@@ -57,9 +57,11 @@ pub(crate) fn settings() -> GateSettings {
         allow_unmatched: false,
         rules: vec![rule],
     });
-    GateSettings::default()
-        .with_metadata(metadata)
-        .with_policy(policy)
+    GateSettings {
+        metadata,
+        policy,
+        ..GateSettings::default()
+    }
 }
 
 fn rule(subject: &str, algorithm: Algorithm, key: &str) -> AuthenticityRule {
@@ -98,9 +100,13 @@ pub(crate) fn signed_settings() -> GateSettings {
         ),
     ];
     let headers = AuthenticityHeaders::default();
-    settings().with_authenticity(Authenticity::Required(AuthenticitySettings {
+    let authenticity = Authenticity::Required(AuthenticitySettings {
         headers,
         rules,
         allow_unmatched: false,
-    }))
+    });
+    GateSettings {
+        authenticity,
+        ..settings()
+    }
 }

@@ -1,9 +1,10 @@
 //! Raw header blocks: neither the parser nor the gate panics.
 
-use jetsink::delivery::Gate as _;
-use jetsink::message::envelope::Headers;
-use jetsink::stages::Gate;
 use std::sync::LazyLock;
+
+use jetsink_delivery::Gate as _;
+use jetsink_message::envelope::Headers;
+use jetsink_stages::Gate;
 
 use crate::gate;
 
@@ -17,7 +18,7 @@ pub(crate) fn check(data: &[u8]) {
     let envelope = gate::envelope("orders.new", headers, b"{}");
     drop((
         envelope.message_id(),
-        jetsink::testing::is_mqtt(&envelope),
+        envelope.mqtt().is_some(),
         GATE.judge(&envelope),
     ));
 }

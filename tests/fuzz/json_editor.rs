@@ -4,12 +4,13 @@
 use std::path::Path;
 use std::sync::LazyLock;
 
-use jetsink::base::json;
-use jetsink::base::reason::ReasonCode;
-use jetsink::config::{self, Environment};
-use jetsink::delivery::Screened;
-use jetsink::stages::Gate;
-use jetsink::testing::builders::envelope;
+use jetsink_base::json;
+use jetsink_base::reason::ReasonCode;
+use jetsink_config::{self as config, Environment};
+use jetsink_delivery::Screened;
+use jetsink_doubles::builders::Deliver as _;
+use jetsink_message::envelope::builder::envelope;
+use jetsink_stages::Gate;
 use serde_json::{Value, json};
 
 const CONFIGURATION: &str = r#"

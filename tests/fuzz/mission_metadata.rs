@@ -1,10 +1,11 @@
 //! Metadata headers with any value: the gate never panics, and it keeps mission metadata and security labels in canonical form.
 
-use jetsink::base::json::Object;
-use jetsink::delivery::Gate as _;
-use jetsink::message::envelope::Headers;
-use jetsink::stages::Gate;
 use std::sync::LazyLock;
+
+use jetsink_base::json::Object;
+use jetsink_delivery::Gate as _;
+use jetsink_message::envelope::Headers;
+use jetsink_stages::Gate;
 
 use crate::gate;
 

@@ -1,7 +1,7 @@
 //! Strict JSON payloads: the parser never panics and accepts nothing that serde_json refuses. A payload that is written on one
 //! line keeps its content.
 
-use jetsink::base::json::{strict, write_on_one_line};
+use jetsink_base::json::{strict, write_on_one_line};
 use serde_json::Value;
 
 pub(crate) fn check(payload: &[u8]) {

@@ -4,8 +4,8 @@
 use std::path::PathBuf;
 use std::sync::LazyLock;
 
-use jetsink::config::{self, Environment};
-use jetsink::stages::Gate;
+use jetsink_config::{self as config, Environment};
+use jetsink_stages::Gate;
 
 static FILE: LazyLock<PathBuf> = LazyLock::new(|| {
     std::env::temp_dir().join(format!("jetsink-fuzz-{}.toml", std::process::id()))

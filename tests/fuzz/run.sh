@@ -35,7 +35,7 @@ coverage=(
 mkdir -p "$out"
 # With --target, cargo uses the flags only for the program, and not for build scripts.
 RUSTFLAGS="${coverage[*]}" CARGO_PROFILE_DEV_OPT_LEVEL=1 CARGO_PROFILE_DEV_DEBUG_ASSERTIONS=true \
-    cargo test --locked --no-run --test fuzz \
+    cargo test --locked --no-run --package jetsink --test fuzz \
     --target "$(rustc -vV | sed -n 's/^host: //p')" --target-dir "$out" --message-format json-render-diagnostics >"$out/build.json"
 program=$(sed -n 's/.*"name":"fuzz".*"executable":"\([^"]*\)".*/\1/p' "$out/build.json")
 

@@ -1,9 +1,10 @@
 //! Signature headers with any value: the gate never panics, and no message passes without the key.
 
-use jetsink::delivery::{Gate as _, Verdict};
-use jetsink::message::envelope::Headers;
-use jetsink::stages::Gate;
 use std::sync::LazyLock;
+
+use jetsink_delivery::{Gate as _, Verdict};
+use jetsink_message::envelope::Headers;
+use jetsink_stages::Gate;
 
 use crate::gate;
 

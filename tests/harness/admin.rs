@@ -10,15 +10,15 @@ use super::DEADLINE;
 
 /// The response of `/readyz`.
 #[derive(Clone, Debug)]
-pub(crate) struct Readiness {
-    pub(crate) ready: bool,
+pub struct Readiness {
+    pub ready: bool,
     /// The reasons, when it is not.
-    pub(crate) body: String,
+    pub body: String,
 }
 
 /// One reading of `/metrics`.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Metrics {
+pub struct Metrics {
     lines: Vec<(String, f64)>,
 }
 
@@ -37,7 +37,7 @@ impl Metrics {
     }
 
     /// The sum over all series of a metric that carry every one of these labels, such as `reason="sink_refused"`.
-    pub(crate) fn sum(&self, name: &str, labels: &[&str]) -> f64 {
+    pub fn sum(&self, name: &str, labels: &[&str]) -> f64 {
         let fits = |series: &str| {
             let (own, rest) = series.split_once('{').unwrap_or((series, ""));
             own == name && labels.iter().all(|label| rest.contains(label))
@@ -56,7 +56,7 @@ async fn get(port: u16, path: &str) -> Result<(u16, String), String> {
 }
 
 /// Sends a request to a server on this machine. Returns the status and the body.
-pub(crate) async fn request(
+pub async fn request(
     port: u16,
     method_and_path: &str,
     body: &str,

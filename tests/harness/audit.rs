@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use super::{Client, DEADLINE, Daemon, Rig, Settings, jetsink};
 
 /// The JSON report of an audit. Its exit code must agree with it.
-pub(crate) async fn audit(settings: &Settings, flags: &[&str]) -> Value {
+pub async fn audit(settings: &Settings, flags: &[&str]) -> Value {
     let ran = jetsink(settings, &[&["audit", "--format", "json"], flags].concat()).await;
     let report: Value = serde_json::from_slice(&ran.out).unwrap_or_else(|_| panic!("{}", ran.err));
     let code = i32::from(report["clean"] == false);
@@ -19,13 +19,13 @@ pub(crate) async fn audit(settings: &Settings, flags: &[&str]) -> Value {
 }
 
 /// The counts of a report that are not 0.
-pub(crate) fn counts(report: &Value) -> Value {
+pub fn counts(report: &Value) -> Value {
     let counts = report["counts"].as_object().unwrap().clone();
     Value::Object(counts.into_iter().filter(|(_, count)| count != 0).collect())
 }
 
 /// Checks that exactly these sequences are missing, repairs them, and audits everything again.
-pub(crate) async fn finds_and_repairs(settings: &Settings, missing: &[&str]) -> Value {
+pub async fn finds_and_repairs(settings: &Settings, missing: &[&str]) -> Value {
     let report = audit(settings, &[]).await;
     assert_eq!(report["missing"], json!(missing), "{report}");
     assert_eq!(report["clean"], false);
@@ -44,7 +44,7 @@ pub(crate) async fn finds_and_repairs(settings: &Settings, missing: &[&str]) -> 
 }
 
 /// Runs a daemon until durable `w` has settled everything.
-pub(crate) async fn store(rig: &Rig, settings: &Settings) {
+pub async fn store(rig: &Rig, settings: &Settings) {
     let mut daemon = Daemon::start(settings, &[]);
     daemon.ready().await;
     rig.drained().await;
@@ -52,7 +52,7 @@ pub(crate) async fn store(rig: &Rig, settings: &Settings) {
 }
 
 /// Acknowledges the next message of durable `w` without storing it.
-pub(crate) async fn lose_next(client: &Client, stream: &str) {
+pub async fn lose_next(client: &Client, stream: &str) {
     let core = client.core();
     let (pull, inbox) = (
         format!("$JS.API.CONSUMER.MSG.NEXT.{stream}.w"),
@@ -69,7 +69,7 @@ pub(crate) async fn lose_next(client: &Client, stream: &str) {
 }
 
 /// The visible files below a folder, sorted.
-pub(crate) fn files_below(folder: &Path) -> Vec<PathBuf> {
+pub fn files_below(folder: &Path) -> Vec<PathBuf> {
     let mut files = Vec::new();
     for entry in fs::read_dir(folder).unwrap().map(Result::unwrap) {
         if entry.file_name().to_str().unwrap().starts_with('.') {
@@ -86,7 +86,7 @@ pub(crate) fn files_below(folder: &Path) -> Vec<PathBuf> {
 }
 
 /// Removes and doubles records in the uncompressed NDJSON files below a folder.
-pub(crate) fn edit_records(folder: &Path, removed: &[u64], doubled: &[u64]) {
+pub fn edit_records(folder: &Path, removed: &[u64], doubled: &[u64]) {
     for path in files_below(folder) {
         let (text, mut edited) = (fs::read_to_string(&path).unwrap(), String::new());
         for line in text.split_inclusive('\n') {

@@ -22,7 +22,7 @@ const FLAGS: &str = include_str!("chromium.flags");
 
 /// A browser with one tab.
 #[derive(Debug)]
-pub(crate) struct Browser {
+pub struct Browser {
     child: Child,
     commands: ChildStdin,
     responses: BufReader<ChildStdout>,
@@ -33,7 +33,7 @@ pub(crate) struct Browser {
 }
 
 impl Browser {
-    pub(crate) async fn start() -> Self {
+    pub async fn start() -> Self {
         let home = tempfile::tempdir().unwrap();
         let mut child = Command::new("sh")
             .args(["-c", LAUNCHER, "chromium"])
@@ -104,19 +104,19 @@ impl Browser {
         }
     }
 
-    pub(crate) async fn evaluate(&mut self, expression: &str) -> Value {
+    pub async fn evaluate(&mut self, expression: &str) -> Value {
         self.try_evaluate(expression).await.unwrap()
     }
 
     /// Goes to an address, as if it was typed.
-    pub(crate) async fn open(&mut self, url: &str) {
+    pub async fn open(&mut self, url: &str) {
         let opened = self.call("Page.navigate", json!({ "url": url })).await;
         opened.unwrap();
     }
 
     /// Waits until the page is loaded, and the first element of a CSS selector contains a text.
     /// Returns all its text, with white space collapsed.
-    pub(crate) async fn shows(&mut self, selector: &str, text: &str) -> String {
+    pub async fn shows(&mut self, selector: &str, text: &str) -> String {
         let expression = format!(
             "({{ text: document.readyState === 'complete' && document.querySelector({})?.innerText,
                 page: document.body.innerText }})",
@@ -133,13 +133,13 @@ impl Browser {
     }
 
     /// Clicks the first element of a selector.
-    pub(crate) async fn click(&mut self, selector: &str) {
+    pub async fn click(&mut self, selector: &str) {
         let click = format!("document.querySelector({}).click()", json!(selector));
         self.evaluate(&click).await;
     }
 
     /// Types into a field, and presses Enter.
-    pub(crate) async fn enter(&mut self, selector: &str, text: &str) {
+    pub async fn enter(&mut self, selector: &str, text: &str) {
         let focus = format!("document.querySelector({}).focus()", json!(selector));
         self.evaluate(&focus).await;
         let typed = self.call("Input.insertText", json!({ "text": text })).await;
@@ -150,7 +150,7 @@ impl Browser {
     }
 
     /// Sets the width of the window in CSS pixels.
-    pub(crate) async fn resize(&mut self, width: u32) {
+    pub async fn resize(&mut self, width: u32) {
         let size =
             json!({ "width": width, "height": 800, "deviceScaleFactor": 1, "mobile": false });
         let resized = self.call("Emulation.setDeviceMetricsOverride", size).await;

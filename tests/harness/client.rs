@@ -23,23 +23,23 @@ const NO_MESSAGE_FOUND: &str = "10037";
 
 /// A connection to a test server.
 #[derive(Clone, Debug)]
-pub(crate) struct Client {
+pub struct Client {
     inner: async_nats::Client,
 }
 
 /// One stored message.
 #[derive(Clone, Debug)]
-pub(crate) struct Stored {
-    pub(crate) sequence: u64,
-    pub(crate) subject: String,
+pub struct Stored {
+    pub sequence: u64,
+    pub subject: String,
     /// The header block as stored.
-    pub(crate) headers: String,
-    pub(crate) payload: Vec<u8>,
+    pub headers: String,
+    pub payload: Vec<u8>,
 }
 
 impl Stored {
     /// The first value of a header, the name in its exact case.
-    pub(crate) fn header(&self, name: &str) -> Option<&str> {
+    pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.lines().find_map(|line| {
             let (found, value) = line.split_once(':')?;
             (found == name).then_some(value.trim())
@@ -47,19 +47,19 @@ impl Stored {
     }
 
     /// The body as JSON.
-    pub(crate) fn json(&self) -> Value {
+    pub fn json(&self) -> Value {
         serde_json::from_slice(&self.payload).unwrap()
     }
 }
 
 impl Client {
-    pub(crate) async fn connect(server: &Server, options: ConnectOptions) -> Self {
+    pub async fn connect(server: &Server, options: ConnectOptions) -> Self {
         // The default of five seconds is too short for a handshake on a busy machine.
         Self::connect_to(vec![server.url()], options.connection_timeout(DEADLINE)).await
     }
 
     /// Connects to any of these servers.
-    pub(crate) async fn connect_to(urls: Vec<String>, options: ConnectOptions) -> Self {
+    pub async fn connect_to(urls: Vec<String>, options: ConnectOptions) -> Self {
         let options = options.request_timeout(Some(REQUEST_TIMEOUT));
         Self {
             inner: options.connect(urls).await.unwrap(),
@@ -67,7 +67,7 @@ impl Client {
     }
 
     /// A JetStream API request; the error object of the response becomes the error.
-    pub(crate) async fn try_api(&self, subject: &str, body: &Value) -> Result<Value, String> {
+    pub async fn try_api(&self, subject: &str, body: &Value) -> Result<Value, String> {
         let body = if body.is_null() {
             Vec::new()
         } else {
@@ -87,13 +87,13 @@ impl Client {
     }
 
     /// A JetStream API request that must succeed in the end: a server that has just started may need a moment.
-    pub(crate) async fn api(&self, subject: &str, body: &Value) -> Value {
+    pub async fn api(&self, subject: &str, body: &Value) -> Value {
         eventually(subject, async || self.try_api(subject, body).await).await
     }
 
     /// Waits until the server has dropped all pulls of a durable. Until then a new message can move
     /// the position of the durable, although nobody receives the message.
-    pub(crate) async fn has_no_open_pull(&self, stream: &str, durable: &str) {
+    pub async fn has_no_open_pull(&self, stream: &str, durable: &str) {
         eventually("no pull is open", async || {
             let info = self.consumer_info(stream, durable).await;
             ensure(info["num_waiting"] == 0, info.to_string())
@@ -102,7 +102,7 @@ impl Client {
     }
 
     /// Creates a stream.
-    pub(crate) async fn create_stream(&self, config: &Value) {
+    pub async fn create_stream(&self, config: &Value) {
         self.api(
             &format!("STREAM.CREATE.{}", config["name"].as_str().unwrap()),
             config,
@@ -111,7 +111,7 @@ impl Client {
     }
 
     /// Changes a stream.
-    pub(crate) async fn update_stream(&self, config: &Value) {
+    pub async fn update_stream(&self, config: &Value) {
         self.api(
             &format!("STREAM.UPDATE.{}", config["name"].as_str().unwrap()),
             config,
@@ -120,7 +120,7 @@ impl Client {
     }
 
     /// Creates a durable consumer.
-    pub(crate) async fn create_consumer(&self, stream: &str, config: &Value) {
+    pub async fn create_consumer(&self, stream: &str, config: &Value) {
         let durable = config["durable_name"].as_str().unwrap();
         let body = json!({ "stream_name": stream, "config": config });
         self.api(
@@ -131,19 +131,19 @@ impl Client {
     }
 
     /// `state` and `config` of a stream.
-    pub(crate) async fn stream_info(&self, stream: &str) -> Value {
+    pub async fn stream_info(&self, stream: &str) -> Value {
         self.api(&format!("STREAM.INFO.{stream}"), &Value::Null)
             .await
     }
 
     /// What the server says about a durable.
-    pub(crate) async fn consumer_info(&self, stream: &str, durable: &str) -> Value {
+    pub async fn consumer_info(&self, stream: &str, durable: &str) -> Value {
         self.api(&format!("CONSUMER.INFO.{stream}.{durable}"), &Value::Null)
             .await
     }
 
     /// Waits until the durable has settled every message that the stream has confirmed so far.
-    pub(crate) async fn drained(&self, stream: &str, durable: &str) {
+    pub async fn drained(&self, stream: &str, durable: &str) {
         eventually("the durable is drained", async || {
             let info = self.consumer_info(stream, durable).await;
             if info["num_pending"] != 0 || info["num_ack_pending"] != 0 {
@@ -180,7 +180,7 @@ impl Client {
     }
 
     /// Waits until the stream has stored this sequence, for publishers that get no confirmation.
-    pub(crate) async fn has_stored(&self, stream: &str, sequence: u64) {
+    pub async fn has_stored(&self, stream: &str, sequence: u64) {
         eventually("the stream has stored the messages", async || {
             let state = &self.stream_info(stream).await["state"];
             ensure(
@@ -192,11 +192,11 @@ impl Client {
     }
 
     /// Publishes a message and awaits the stream's confirmation. Returns the sequence.
-    pub(crate) async fn publish(&self, subject: &str, payload: impl Into<Vec<u8>>) -> u64 {
+    pub async fn publish(&self, subject: &str, payload: impl Into<Vec<u8>>) -> u64 {
         self.publish_with(subject, HeaderMap::new(), payload).await
     }
 
-    pub(crate) async fn publish_with(
+    pub async fn publish_with(
         &self,
         subject: &str,
         headers: HeaderMap,
@@ -230,7 +230,7 @@ impl Client {
     }
 
     /// Publishes messages in this order, and awaits every confirmation. Returns the sequences.
-    pub(crate) async fn publish_many(&self, subject: &str, payloads: Vec<Vec<u8>>) -> Vec<u64> {
+    pub async fn publish_many(&self, subject: &str, payloads: Vec<Vec<u8>>) -> Vec<u64> {
         // This request proves that the connection works. A connection that has just died would lose the messages.
         self.api("INFO", &Value::Null).await;
         let inbox = self.inner.new_inbox();
@@ -261,7 +261,7 @@ impl Client {
     }
 
     /// Publishes steadily to `src.a` until `stop` is cancelled. Returns the number of messages.
-    pub(crate) async fn publish_until(&self, stop: &CancellationToken) -> u64 {
+    pub async fn publish_until(&self, stop: &CancellationToken) -> u64 {
         let mut count = 0;
         while !stop.is_cancelled() {
             // The rate falls, so that a slow machine does not get a larger backlog as well.
@@ -274,7 +274,7 @@ impl Client {
     }
 
     /// Deletes messages of a stream, many requests under way at once.
-    pub(crate) async fn delete_many(&self, stream: &str, sequences: &[u64]) {
+    pub async fn delete_many(&self, stream: &str, sequences: &[u64]) {
         let inbox = self.inner.new_inbox();
         let mut answers = self.inner.subscribe(inbox.clone()).await.unwrap();
         for chunk in sequences.chunks(PIPELINE) {
@@ -298,12 +298,12 @@ impl Client {
     }
 
     /// One stored message; `None` if it is not there.
-    pub(crate) async fn message(&self, stream: &str, sequence: u64) -> Option<Stored> {
+    pub async fn message(&self, stream: &str, sequence: u64) -> Option<Stored> {
         self.get_message(stream, json!({ "seq": sequence })).await
     }
 
     /// The newest stored message of a subject.
-    pub(crate) async fn last_message(&self, stream: &str, subject: &str) -> Option<Stored> {
+    pub async fn last_message(&self, stream: &str, subject: &str) -> Option<Stored> {
         self.get_message(stream, json!({ "last_by_subj": subject }))
             .await
     }
@@ -330,7 +330,7 @@ impl Client {
     }
 
     /// Every stored message.
-    pub(crate) async fn messages(&self, stream: &str) -> Vec<Stored> {
+    pub async fn messages(&self, stream: &str) -> Vec<Stored> {
         let info = self.stream_info(stream).await;
         let (first, last) = (
             info["state"]["first_seq"].as_u64(),
@@ -344,7 +344,7 @@ impl Client {
     }
 
     /// The async-nats client, for everything that this type does not offer.
-    pub(crate) const fn core(&self) -> &async_nats::Client {
+    pub const fn core(&self) -> &async_nats::Client {
         &self.inner
     }
 }

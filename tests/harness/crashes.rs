@@ -20,7 +20,7 @@ const BOUNDARIES: [&str; 7] = [
 const CRASHES: usize = 21;
 
 /// Runs the daemon until it dies at its crash point.
-pub(crate) async fn crash_at(settings: &Settings, point: &str) {
+pub async fn crash_at(settings: &Settings, point: &str) {
     let mut daemon = Daemon::start(settings, &[("JETSINK_FAILPOINT", point)]);
     let status = eventually(&format!("the daemon dies at {point}"), async || {
         daemon.ended().ok_or_else(|| daemon.log())
@@ -49,7 +49,7 @@ async fn crash_again_and_again(settings: &Settings, stop: &CancellationToken) {
     stop.cancel();
 }
 
-pub(crate) async fn survive_crashes(rig: &Rig, settings: &Settings) {
+pub async fn survive_crashes(rig: &Rig, settings: &Settings) {
     let stop = CancellationToken::new();
     let (published, ()) = tokio::join!(
         rig.client.publish_until(&stop),
@@ -65,7 +65,7 @@ pub(crate) async fn survive_crashes(rig: &Rig, settings: &Settings) {
     assert_eq!(rig.dead_letters().await, [0_u64; 0]);
 }
 
-pub(crate) async fn rig_with_small_segments() -> (Rig, Settings) {
+pub async fn rig_with_small_segments() -> (Rig, Settings) {
     let rig = RigPlan::redelivering().start().await;
     let mut settings = rig.settings_with_usual_limits();
     settings.set("sink.file.rotate_bytes", "64 KiB");

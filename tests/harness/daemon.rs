@@ -18,7 +18,7 @@ const METRICS_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A running (or ended) daemon.
 #[derive(Debug)]
-pub(crate) struct Daemon {
+pub struct Daemon {
     directory: TempDir,
     admin_port: u16,
     child: Child,
@@ -26,12 +26,12 @@ pub(crate) struct Daemon {
 
 impl Daemon {
     /// Starts `jetsink run` with these settings, an admin listener and, if there are any, these variables.
-    pub(crate) fn start(settings: &Settings, environment: &[(&str, &str)]) -> Self {
+    pub fn start(settings: &Settings, environment: &[(&str, &str)]) -> Self {
         Self::start_under(&[], settings, environment)
     }
 
     /// The same with a launcher before the command, such as strace. The child process must become the daemon itself.
-    pub(crate) fn start_under(
+    pub fn start_under(
         launcher: &[String],
         settings: &Settings,
         environment: &[(&str, &str)],
@@ -40,7 +40,7 @@ impl Daemon {
     }
 
     /// As [`start`](Self::start), with a program that embeds jetsink.
-    pub(crate) fn start_program(
+    pub fn start_program(
         program: Jetsink,
         settings: &Settings,
         environment: &[(&str, &str)],
@@ -52,16 +52,12 @@ impl Daemon {
     }
 
     /// Starts `jetsink run` with a folder of pipelines, an admin listener and these variables.
-    pub(crate) fn start_folder(folder: &Path, environment: &[(&str, &str)]) -> Self {
+    pub fn start_folder(folder: &Path, environment: &[(&str, &str)]) -> Self {
         Self::start_folder_on(free_port(), folder, environment)
     }
 
     /// The same with a given admin port, which a restarted daemon can use again.
-    pub(crate) fn start_folder_on(
-        admin_port: u16,
-        folder: &Path,
-        environment: &[(&str, &str)],
-    ) -> Self {
+    pub fn start_folder_on(admin_port: u16, folder: &Path, environment: &[(&str, &str)]) -> Self {
         let listen = format!("127.0.0.1:{admin_port}");
         let environment = [environment, &[("JETSINK_ADMIN__LISTEN", &listen)]].concat();
         let directory = tempfile::tempdir().unwrap();
@@ -93,27 +89,27 @@ impl Daemon {
     }
 
     /// Writes its configuration again.
-    pub(crate) fn configure(&self, settings: &Settings) {
+    pub fn configure(&self, settings: &Settings) {
         configure(&self.directory, self.admin_port, settings);
     }
 
     /// The port of its admin listener.
-    pub(crate) const fn admin_port(&self) -> u16 {
+    pub const fn admin_port(&self) -> u16 {
         self.admin_port
     }
 
     /// Its process id.
-    pub(crate) fn id(&self) -> u32 {
+    pub fn id(&self) -> u32 {
         self.child.id()
     }
 
     /// Sends a signal to this process only.
-    pub(crate) fn signal(&self, signal: Signal) {
+    pub fn signal(&self, signal: Signal) {
         kill_process(Pid::from_child(&self.child), signal).unwrap();
     }
 
     /// SIGKILL, and reaps it.
-    pub(crate) fn kill(&mut self) {
+    pub fn kill(&mut self) {
         if self.child.try_wait().unwrap().is_none() {
             self.child.kill().unwrap();
             self.child.wait().unwrap();
@@ -121,18 +117,18 @@ impl Daemon {
     }
 
     /// How it ended, if it has.
-    pub(crate) fn ended(&mut self) -> Option<ExitStatus> {
+    pub fn ended(&mut self) -> Option<ExitStatus> {
         self.child.try_wait().unwrap()
     }
 
     /// Waits until the daemon ends by itself. Returns its exit code, or `None` if a signal ended it.
-    pub(crate) async fn exit_code(&mut self) -> Option<i32> {
+    pub async fn exit_code(&mut self) -> Option<i32> {
         let end = async || self.ended().ok_or_else(|| "it still runs".to_owned());
         eventually("the daemon ends", end).await.code()
     }
 
     /// Waits until the daemon ends by itself with an exit code that is not 0. Returns its log.
-    pub(crate) async fn refuses(mut self) -> String {
+    pub async fn refuses(mut self) -> String {
         let code = self.exit_code().await;
         assert!(
             code.is_some_and(|code| code != 0),
@@ -143,12 +139,12 @@ impl Daemon {
     }
 
     /// Stops the daemon with SIGTERM. It must end with exit code 0.
-    pub(crate) async fn stop(self) {
+    pub async fn stop(self) {
         self.log_after_stop().await;
     }
 
     /// As [`stop`](Self::stop). Returns its whole log.
-    pub(crate) async fn log_after_stop(mut self) -> String {
+    pub async fn log_after_stop(mut self) -> String {
         self.handles_termination().await;
         self.signal(Signal::TERM);
         let code = self.exit_code().await;
@@ -173,7 +169,7 @@ impl Daemon {
     }
 
     /// The response of `/readyz`.
-    pub(crate) async fn readiness(&mut self) -> Result<Readiness, String> {
+    pub async fn readiness(&mut self) -> Result<Readiness, String> {
         match self.ended() {
             Some(status) => Err(format!("it has ended with {status}:\n{}", self.log())),
             None => admin::readiness(self.admin_port).await,
@@ -181,12 +177,12 @@ impl Daemon {
     }
 
     /// Whether `/livez` answers 200.
-    pub(crate) async fn alive(&self) -> Result<bool, String> {
+    pub async fn alive(&self) -> Result<bool, String> {
         admin::alive(self.admin_port).await
     }
 
     /// Waits until it says that it is ready.
-    pub(crate) async fn ready(&mut self) {
+    pub async fn ready(&mut self) {
         eventually("the daemon is ready", async || {
             let seen = self.readiness().await?;
             ensure(seen.ready, seen.body)
@@ -195,7 +191,7 @@ impl Daemon {
     }
 
     /// Waits until it says that it is not ready, for this reason among others.
-    pub(crate) async fn not_ready_because(&mut self, reason: &str) {
+    pub async fn not_ready_because(&mut self, reason: &str) {
         eventually(&format!("the daemon is not ready: {reason}"), async || {
             let seen = self.readiness().await?;
             ensure(
@@ -207,7 +203,7 @@ impl Daemon {
     }
 
     /// Waits until `/readyz?verbose` has this warning, with this text.
-    pub(crate) async fn warns(&mut self, warning: &str, text: &str) {
+    pub async fn warns(&mut self, warning: &str, text: &str) {
         eventually(&format!("{warning} says {text:?}"), async || {
             let body = self.readiness().await?.body;
             let fits = |line: &str| line.contains(warning) && line.contains(text);
@@ -217,7 +213,7 @@ impl Daemon {
     }
 
     /// What `jetsink status` tells about it, with the exit code.
-    pub(crate) async fn status(&self, arguments: &[&str]) -> (Option<i32>, String) {
+    pub async fn status(&self, arguments: &[&str]) -> (Option<i32>, String) {
         let address = format!("127.0.0.1:{}", self.admin_port);
         let command = Jetsink::line("status --address").arg(address);
         let output = command.args(arguments).run().await;
@@ -225,7 +221,7 @@ impl Daemon {
     }
 
     /// Its page for browsers.
-    pub(crate) async fn page(&self) -> String {
+    pub async fn page(&self) -> String {
         let (status, page) = admin::request(self.admin_port, "GET /", "", DEADLINE)
             .await
             .unwrap();
@@ -234,7 +230,7 @@ impl Daemon {
     }
 
     /// The status and the body of a response of its admin listener.
-    pub(crate) async fn get(&self, path: &str) -> (u16, String) {
+    pub async fn get(&self, path: &str) -> (u16, String) {
         let request = format!("GET {path}");
         let response = admin::request(self.admin_port, &request, "", DEADLINE).await;
         response.unwrap()
@@ -242,7 +238,7 @@ impl Daemon {
 
     /// Waits until a metric has been seen to grow this many times. This shows that the daemon has
     /// had more opportunities to do what it must not do.
-    pub(crate) fn counts_again(
+    pub fn counts_again(
         &self,
         name: &'static str,
         labels: &'static [&'static str],
@@ -262,17 +258,17 @@ impl Daemon {
     }
 
     /// Waits for this many readings of the stream's state, one in each `delivery.watch_interval`.
-    pub(crate) fn reads_stream(&self, times: usize) -> impl Future<Output = ()> + use<> {
+    pub fn reads_stream(&self, times: usize) -> impl Future<Output = ()> + use<> {
         self.counts_again("jetsink_stream_read_timestamp_seconds", &[], times)
     }
 
     /// Waits until this many pulls of an idle daemon have expired, one in each `consumer.expires`.
-    pub(crate) fn idles(&self, pulls: usize) -> impl Future<Output = ()> + use<> {
+    pub fn idles(&self, pulls: usize) -> impl Future<Output = ()> + use<> {
         self.counts_again("jetsink_pull_statuses_total", &[], pulls)
     }
 
     /// Waits until this many further attempts to bind the durable have failed.
-    pub(crate) fn fails_to_bind(&self, times: usize) -> impl Future<Output = ()> + use<> {
+    pub fn fails_to_bind(&self, times: usize) -> impl Future<Output = ()> + use<> {
         const FAILURE: &str = "jetsink cannot pull messages, and tries again";
         let wanted = self.log().matches(FAILURE).count() + times;
         let path = self.directory.path().join("log");
@@ -283,22 +279,22 @@ impl Daemon {
     }
 
     /// Its metrics now.
-    pub(crate) async fn metrics(&self) -> Result<Metrics, String> {
+    pub async fn metrics(&self) -> Result<Metrics, String> {
         admin::metrics(self.admin_port).await
     }
 
     /// The page of its metrics.
-    pub(crate) async fn metrics_text(&self) -> Result<String, String> {
+    pub async fn metrics_text(&self) -> Result<String, String> {
         admin::metrics_text(self.admin_port).await
     }
 
     /// Everything it has logged.
-    pub(crate) fn log(&self) -> String {
+    pub fn log(&self) -> String {
         fs::read_to_string(self.directory.path().join("log")).unwrap_or_default()
     }
 
     /// Waits until its log has this text. `/readyz` shows a reason a moment before the log does.
-    pub(crate) async fn logs(&self, text: &str) {
+    pub async fn logs(&self, text: &str) {
         eventually(&format!("the log has {text:?}"), async || {
             let log = self.log();
             ensure(log.contains(text), log)
@@ -307,7 +303,7 @@ impl Daemon {
     }
 
     /// Processor time it has used, user and system.
-    pub(crate) fn processor_time(&self) -> Duration {
+    pub fn processor_time(&self) -> Duration {
         processor_time(self.id())
     }
 }
@@ -333,7 +329,7 @@ impl Drop for Daemon {
 }
 
 /// Processor time that a process has used, user and system.
-pub(crate) fn processor_time(process: u32) -> Duration {
+pub fn processor_time(process: u32) -> Duration {
     let stat = fs::read_to_string(format!("/proc/{process}/stat")).unwrap();
     // The second field is the name in brackets; 14 and 15 are user and system time in hundredths of a second.
     let fields = stat

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use async_nats::{HeaderMap, HeaderName, HeaderValue};
 use futures_util::StreamExt as _;
-use jetsink::base::clock::Timestamp;
-use jetsink::base::reason::{ErrorType, ReasonCode, Stage};
-use jetsink::dead_letter::{Format, Letter, Part, RecordSettings, SizeBudget, render};
-use jetsink::message::envelope::Envelope;
+use jetsink_base::clock::Timestamp;
+use jetsink_base::reason::{ErrorType, ReasonCode, Stage};
+use jetsink_dead_letter::{Format, Letter, Part, RecordSettings, SizeBudget, render};
+use jetsink_message::envelope::Envelope;
 use serde_json::Value;
 use tokio::process::Child;
 use tokio::time::timeout;
@@ -19,7 +19,7 @@ use super::{Client, CommandOutput, DEADLINE, Jetsink, Server};
 const REJECTED: Timestamp = Timestamp(1_764_542_187_000_000_000);
 
 /// `jetsink dlq …` on a server.
-pub(crate) fn dlq_command(server: &Server, arguments: &[&str]) -> Jetsink {
+pub fn dlq_command(server: &Server, arguments: &[&str]) -> Jetsink {
     let command = Jetsink::line("dlq")
         .args(arguments)
         .env("NATS_PASSWORD", "secret");
@@ -31,23 +31,23 @@ pub(crate) fn dlq_command(server: &Server, arguments: &[&str]) -> Jetsink {
 }
 
 /// Starts `jetsink dlq …` on a server, its output piped, killed when dropped.
-pub(crate) fn start_dlq(server: &Server, arguments: &[&str]) -> Child {
+pub fn start_dlq(server: &Server, arguments: &[&str]) -> Child {
     dlq_command(server, arguments).spawn()
 }
 
 /// Runs `jetsink dlq …` to its end.
-pub(crate) async fn dlq(server: &Server, arguments: &[&str]) -> CommandOutput {
+pub async fn dlq(server: &Server, arguments: &[&str]) -> CommandOutput {
     dlq_command(server, arguments).run().await
 }
 
 /// The parts of a dead letter as the daemon would publish them.
-pub(crate) fn letter(
+pub fn letter(
     envelope: &Envelope,
     (stage, reason): (Stage, ReasonCode),
     format: Format,
     max_payload: usize,
 ) -> Vec<Part> {
-    let rejection = jetsink::testing::builders::rejection(
+    let rejection = jetsink_doubles::builders::rejection(
         stage,
         reason,
         ErrorType::PolicyViolation,
@@ -90,7 +90,7 @@ pub(crate) fn header_map(lines: &[(Cow<'static, str>, String)]) -> HeaderMap {
 
 impl Client {
     /// Publishes the parts to a subject, many at once, and awaits every confirmation. Returns their sequences.
-    pub(crate) async fn store_parts(&self, subject: &str, parts: Vec<Part>) -> Vec<u64> {
+    pub async fn store_parts(&self, subject: &str, parts: Vec<Part>) -> Vec<u64> {
         let inbox = self.core().new_inbox();
         let mut answers = self.core().subscribe(inbox.clone()).await.unwrap();
         let mut sequences = Vec::with_capacity(parts.len());

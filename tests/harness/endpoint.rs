@@ -3,11 +3,12 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use axum::Router;
+use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, State};
 use axum::http::{HeaderMap, StatusCode};
-use axum::response::IntoResponse as _;
+use axum::response::{IntoResponse as _, Response};
 use axum::routing::any;
-use axum::{Router, body::Bytes, response::Response};
 use tokio::net::TcpListener;
 use tokio::runtime::{self, Runtime};
 use tokio::sync::Notify;
@@ -17,12 +18,12 @@ use super::{DEADLINE, free_port};
 
 /// One request that the endpoint has accepted.
 #[derive(Clone, Debug)]
-pub(crate) struct Request {
-    pub(crate) method: axum::http::Method,
+pub struct Request {
+    pub method: axum::http::Method,
     /// Path and query.
-    pub(crate) target: String,
-    pub(crate) headers: HeaderMap,
-    pub(crate) body: Bytes,
+    pub target: String,
+    pub headers: HeaderMap,
+    pub body: Bytes,
 }
 
 /// Decides about a request: a status, maybe with a body.
@@ -38,24 +39,24 @@ struct Memory {
 
 /// A request that gets no response until the test releases it.
 #[derive(Default)]
-pub(crate) struct HeldRequest {
+pub struct HeldRequest {
     arrived: Notify,
     released: Notify,
 }
 
 impl HeldRequest {
-    pub(crate) async fn has_arrived(&self) {
+    pub async fn has_arrived(&self) {
         let arrived = timeout(DEADLINE, self.arrived.notified()).await;
         arrived.expect("no request arrives");
     }
 
-    pub(crate) fn release(&self) {
+    pub fn release(&self) {
         self.released.notify_one();
     }
 }
 
 /// An endpoint on a loopback port that it keeps over restarts.
-pub(crate) struct Endpoint {
+pub struct Endpoint {
     port: u16,
     memory: Arc<Memory>,
     /// A server of its own, so that a kill also ends its connections.
@@ -64,7 +65,7 @@ pub(crate) struct Endpoint {
 
 impl Endpoint {
     /// Starts an endpoint that accepts everything.
-    pub(crate) fn start() -> Self {
+    pub fn start() -> Self {
         let accepts: Judge = Arc::new(|_| StatusCode::NO_CONTENT.into_response());
         let memory = Memory {
             accepted: Mutex::default(),
@@ -83,7 +84,7 @@ impl Endpoint {
     }
 
     /// Ends the server with all its connections, and starts it again.
-    pub(crate) fn restart(&mut self) {
+    pub fn restart(&mut self) {
         self.kill();
         let runtime = runtime::Builder::new_multi_thread()
             .worker_threads(1)
@@ -106,7 +107,7 @@ impl Endpoint {
         self.runtime = Some(runtime);
     }
 
-    pub(crate) fn kill(&mut self) {
+    pub fn kill(&mut self) {
         if let Some(runtime) = self.runtime.take() {
             // A runtime may not wait for another one on its own thread.
             std::thread::spawn(move || runtime.shutdown_timeout(DEADLINE))
@@ -116,29 +117,29 @@ impl Endpoint {
     }
 
     /// From now on `judge` decides about each request. The endpoint keeps only what gets a 2xx status.
-    pub(crate) fn answer(&self, judge: impl Fn(&Request) -> Response + Send + Sync + 'static) {
+    pub fn answer(&self, judge: impl Fn(&Request) -> Response + Send + Sync + 'static) {
         *self.memory.judge.lock().unwrap() = Arc::new(judge);
     }
 
     /// From now on HEAD requests get this status.
-    pub(crate) fn respond_to_probes(&self, status: StatusCode) {
+    pub fn respond_to_probes(&self, status: StatusCode) {
         *self.memory.head_status.lock().unwrap() = status;
     }
 
     /// From now on each response takes this long.
-    pub(crate) fn slow_down(&self, delay: Duration) {
+    pub fn slow_down(&self, delay: Duration) {
         *self.memory.delay.lock().unwrap() = delay;
     }
 
     /// Holds the next request back.
-    pub(crate) fn hold_next(&self) -> Arc<HeldRequest> {
+    pub fn hold_next(&self) -> Arc<HeldRequest> {
         let held = Arc::<HeldRequest>::default();
         *self.memory.next_held.lock().unwrap() = Some(Arc::clone(&held));
         held
     }
 
     /// What the endpoint has accepted.
-    pub(crate) fn accepted(&self) -> Vec<Request> {
+    pub fn accepted(&self) -> Vec<Request> {
         self.memory
             .accepted
             .lock()
@@ -146,11 +147,11 @@ impl Endpoint {
             .clone()
     }
 
-    pub(crate) const fn port(&self) -> u16 {
+    pub const fn port(&self) -> u16 {
         self.port
     }
 
-    pub(crate) fn url(&self) -> String {
+    pub fn url(&self) -> String {
         format!("http://127.0.0.1:{}/hook", self.port)
     }
 }

@@ -14,26 +14,29 @@ const INHERITED: [&str; 5] = [
     "LLVM_PROFILE_FILE",
 ];
 /// A home directory without nats contexts, `.pgpass` or cloud credentials.
-const HOME: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/home");
+fn home() -> std::path::PathBuf {
+    crate::paths::kept("home")
+}
+
 /// Replaces the system's CAs, which a debug build parses slowly. Some clients refuse an empty list.
-const UNUSED_CA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/support/unused_ca.crt");
+const UNUSED_CA: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/unused_ca.crt");
 
 /// A command that none of the developer's servers, credentials, proxies or settings can reach.
-pub(crate) fn clean_command(program: impl AsRef<OsStr>) -> Command {
-    fs::create_dir_all(HOME).unwrap();
+pub fn clean_command(program: impl AsRef<OsStr>) -> Command {
+    fs::create_dir_all(home()).unwrap();
     let inherited = env::vars_os().filter(|(name, _)| INHERITED.iter().any(|kept| name == kept));
     let mut command = Command::new(program);
     command
         .env_clear()
         .envs(inherited)
-        .env("HOME", HOME)
+        .env("HOME", home())
         .env("SSL_CERT_FILE", UNUSED_CA)
         .env("TERM", "xterm");
     command
 }
 
 /// A size or a seed that tests/soak.sh can change.
-pub(crate) fn number_from_env<T: FromStr>(variable: &str, default: T) -> T {
+pub fn number_from_env<T: FromStr>(variable: &str, default: T) -> T {
     let Ok(text) = env::var(variable) else {
         return default;
     };

@@ -65,7 +65,7 @@ const GATE: &str = r#"
 "#;
 
 /// The daemon's settings with the rules of [`GATE`]. The daemon needs `TEST_SIGNING_KEY` in its environment.
-pub(crate) fn gate_settings(rig: &Rig) -> Settings {
+pub fn gate_settings(rig: &Rig) -> Settings {
     let schema = rig.folder().join("order.schema.json");
     std::fs::write(
         &schema,

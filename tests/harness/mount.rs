@@ -9,19 +9,19 @@ use tempfile::TempDir;
 
 /// A tmpfs; unmounted when dropped.
 #[derive(Debug)]
-pub(crate) struct Tmpfs {
+pub struct Tmpfs {
     directory: TempDir,
 }
 
 impl Tmpfs {
     /// Mounts a file system of this size (`64k`). Needs the right to mount: root, or a user namespace (`unshare -rm`), which
     /// tests/run.sh creates when the user is not root.
-    pub(crate) fn mount(size: &str) -> Self {
+    pub fn mount(size: &str) -> Self {
         Self::mount_on(tempfile::tempdir().unwrap(), size)
     }
 
     /// The same on a new folder of this name.
-    pub(crate) fn mount_as(parent: &Path, name: &str, size: &str) -> Self {
+    pub fn mount_as(parent: &Path, name: &str, size: &str) -> Self {
         fs::create_dir_all(parent).unwrap();
         let folder = tempfile::Builder::new()
             .prefix(name)
@@ -40,7 +40,7 @@ impl Tmpfs {
     }
 
     /// Gives it another size while it is in use.
-    pub(crate) fn resize(&self, size: &str) {
+    pub fn resize(&self, size: &str) {
         self.run("mount", &["-o", &format!("remount,size={size}")]);
     }
 
@@ -58,12 +58,12 @@ impl Tmpfs {
     }
 
     /// Where it is mounted.
-    pub(crate) fn path(&self) -> &Path {
+    pub fn path(&self) -> &Path {
         self.directory.path()
     }
 
     /// Fills the free space with one file. Removing this file frees the space again.
-    pub(crate) fn fill(&self) -> PathBuf {
+    pub fn fill(&self) -> PathBuf {
         let path = self.directory.path().join(".ballast");
         let mut file = File::create(&path).unwrap();
         while file.write_all(&[0; 512]).is_ok() {}

@@ -20,7 +20,7 @@ const PINGRESP: u8 = 0xd0;
 
 impl ServerPlan {
     /// Adds a listener of the MQTT gateway; gives its port.
-    pub(crate) fn open_mqtt_gateway(&mut self) -> u16 {
+    pub fn open_mqtt_gateway(&mut self) -> u16 {
         let port = free_port();
         self.extra = format!(
             "{}\nserver_name: gateway\nmqtt {{ listen: \"127.0.0.1:{port}\" }}",
@@ -32,19 +32,19 @@ impl ServerPlan {
 
 /// One PUBLISH.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct MqttPublish<'a> {
-    pub(crate) topic: &'a str,
-    pub(crate) body: &'a [u8],
-    pub(crate) qos: u8,
-    pub(crate) retain: bool,
+pub struct MqttPublish<'a> {
+    pub topic: &'a str,
+    pub body: &'a [u8],
+    pub qos: u8,
+    pub retain: bool,
     /// The flag DUP: the device sends the message again.
-    pub(crate) again: bool,
+    pub again: bool,
     /// The packet identifier; not sent with quality of service 0.
-    pub(crate) packet: u16,
+    pub packet: u16,
 }
 
 impl<'a> MqttPublish<'a> {
-    pub(crate) const fn new(topic: &'a str, qos: u8, body: &'a [u8]) -> Self {
+    pub const fn new(topic: &'a str, qos: u8, body: &'a [u8]) -> Self {
         Self {
             topic,
             body,
@@ -70,27 +70,27 @@ impl<'a> MqttPublish<'a> {
 
 /// One connection to the gateway.
 #[derive(Debug)]
-pub(crate) struct MqttClient {
+pub struct MqttClient {
     stream: TcpStream,
 }
 
 impl MqttClient {
     /// Connects with a clean session.
-    pub(crate) async fn connect(port: u16, id: &str) -> Self {
+    pub async fn connect(port: u16, id: &str) -> Self {
         Self::open(port, id, None)
             .await
             .expect("the gateway closed the connection")
     }
 
     /// The same with a will: its topic, its quality of service and its body.
-    pub(crate) async fn connect_with_will(port: u16, id: &str, will: (&str, u8, &[u8])) -> Self {
+    pub async fn connect_with_will(port: u16, id: &str, will: (&str, u8, &[u8])) -> Self {
         Self::open(port, id, Some(will))
             .await
             .expect("the gateway closed the connection")
     }
 
     /// Connects; `None` when the gateway closes the connection instead of answering.
-    pub(crate) async fn open(port: u16, id: &str, will: Option<(&str, u8, &[u8])>) -> Option<Self> {
+    pub async fn open(port: u16, id: &str, will: Option<(&str, u8, &[u8])>) -> Option<Self> {
         let stream = eventually("the MQTT listener is open", async || {
             TcpStream::connect(("127.0.0.1", port))
                 .await
@@ -121,7 +121,7 @@ impl MqttClient {
     }
 
     /// Publishes, and awaits every answer that the quality of service needs.
-    pub(crate) async fn publish(&mut self, publish: &MqttPublish<'_>) {
+    pub async fn publish(&mut self, publish: &MqttPublish<'_>) {
         self.send(publish).await;
         match publish.qos {
             0 => self.settle().await,
@@ -134,26 +134,26 @@ impl MqttClient {
     }
 
     /// Publishes with quality of service 2 up to PUBREC: received, not released.
-    pub(crate) async fn publish_unreleased(&mut self, publish: &MqttPublish<'_>) {
+    pub async fn publish_unreleased(&mut self, publish: &MqttPublish<'_>) {
         self.send(publish).await;
         self.answered(PUBREC, publish.packet).await;
     }
 
     /// PUBREL and its PUBCOMP.
-    pub(crate) async fn release(&mut self, packet_identifier: u16) {
+    pub async fn release(&mut self, packet_identifier: u16) {
         self.write(&packet(PUBREL, &packet_identifier.to_be_bytes()))
             .await;
         self.answered(PUBCOMP, packet_identifier).await;
     }
 
     /// Whether the gateway closes the connection when it gets this message.
-    pub(crate) async fn cut_off_by(mut self, publish: &MqttPublish<'_>) -> bool {
+    pub async fn cut_off_by(mut self, publish: &MqttPublish<'_>) -> bool {
         self.send(publish).await;
         self.read().await.is_none()
     }
 
     /// Subscribes with quality of service 0.
-    pub(crate) async fn subscribe(&mut self, filter: &str) {
+    pub async fn subscribe(&mut self, filter: &str) {
         self.write(&packet(
             SUBSCRIBE,
             &[&[0, 1], &text(filter.as_bytes())[..], &[0]].concat(),
@@ -165,7 +165,7 @@ impl MqttClient {
 
     /// The next message of a subscription: its topic, its body, and whether it is a retained one. `None` when the connection is
     /// closed.
-    pub(crate) async fn next_message(&mut self) -> Option<(String, Vec<u8>, bool)> {
+    pub async fn next_message(&mut self) -> Option<(String, Vec<u8>, bool)> {
         loop {
             let (kind, mut content) = self.read_packet().await.ok()?;
             if kind & 0xf0 == PUBLISH {
@@ -181,7 +181,7 @@ impl MqttClient {
     }
 
     /// The connection breaks without a DISCONNECT.
-    pub(crate) fn break_off(self) {
+    pub fn break_off(self) {
         drop(self.stream);
     }
 

@@ -5,7 +5,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-use crate::support::{Client, Server, ServerKind, ServerPlan, ensure, eventually, free_port};
+use crate::{Client, Server, ServerKind, ServerPlan, ensure, eventually, free_port};
 
 /// Clusters that run at the same time. With more of them, two cores leave a server without processor time for longer than an ack
 /// wait, and the tests beside them fail.
@@ -13,14 +13,14 @@ static CLUSTERS: Semaphore = Semaphore::const_new(2);
 
 /// The cluster; its nodes keep their ports over restarts.
 #[derive(Debug)]
-pub(crate) struct Cluster {
-    pub(crate) nodes: Vec<Server>,
+pub struct Cluster {
+    pub nodes: Vec<Server>,
     _turn: SemaphorePermit<'static>,
 }
 
 impl Cluster {
     /// Starts three nodes and waits until they have a leader for JetStream.
-    pub(crate) async fn start() -> (Self, Client) {
+    pub async fn start() -> (Self, Client) {
         let turn = CLUSTERS.acquire().await.unwrap();
         let ports = [free_port(), free_port(), free_port()];
         let routes = ports
@@ -55,14 +55,14 @@ impl Cluster {
     }
 
     /// Where clients connect.
-    pub(crate) fn urls(&self) -> Vec<String> {
+    pub fn urls(&self) -> Vec<String> {
         self.nodes.iter().map(Server::url).collect()
     }
 }
 
 impl Server {
     /// Ends it in lame duck mode: it hands its leaders over, takes no new client and sends the others away one by one.
-    pub(crate) async fn lame_duck(&mut self) {
+    pub async fn lame_duck(&mut self) {
         self.end_by(Signal::USR2).await;
     }
 }
@@ -70,7 +70,7 @@ impl Server {
 impl Client {
     /// The state of the durable, once it has a leader. A replica that has not started yet responds
     /// with a blank state.
-    pub(crate) async fn durable_with_leader(&self) -> Value {
+    pub async fn durable_with_leader(&self) -> Value {
         eventually("the durable has a leader", async || {
             let info = self.consumer_info("SRC", "w").await;
             ensure(info["cluster"]["leader"].is_string(), info.to_string()).map(|()| info)
@@ -79,14 +79,14 @@ impl Client {
     }
 
     /// The number of the node that leads the durable.
-    pub(crate) async fn durable_leader(&self) -> usize {
+    pub async fn durable_leader(&self) -> usize {
         let info = self.durable_with_leader().await;
         let name = info["cluster"]["leader"].as_str().unwrap();
         name.strip_prefix("node").unwrap().parse().unwrap()
     }
 
     /// Waits until every replica of this stream has every message.
-    pub(crate) async fn all_replicas_current(&self, stream: &str) {
+    pub async fn all_replicas_current(&self, stream: &str) {
         eventually(
             "every replica is online and has every message",
             async || {

@@ -24,7 +24,7 @@ struct Blocks {
 }
 
 /// A free port that no other test gets.
-pub(crate) fn free_port() -> u16 {
+pub fn free_port() -> u16 {
     let mut blocks = BLOCKS.lock().unwrap_or_else(PoisonError::into_inner);
     loop {
         if let Some(port) = blocks.left.find(|port| is_free(*port)) {

@@ -58,7 +58,7 @@ enum Way {
 
 /// One listener in front of one server.
 #[derive(Debug)]
-pub(crate) struct Proxy {
+pub struct Proxy {
     port: u16,
     network: Arc<watch::Sender<Network>>,
     accepting: JoinHandle<()>,
@@ -66,7 +66,7 @@ pub(crate) struct Proxy {
 
 impl Proxy {
     /// Starts a proxy for the server on this loopback port.
-    pub(crate) async fn start(target: u16) -> Self {
+    pub async fn start(target: u16) -> Self {
         let port = free_port();
         let listener = TcpListener::bind(("127.0.0.1", port)).await.unwrap();
         let network = Arc::new(watch::Sender::new(Network {
@@ -84,12 +84,12 @@ impl Proxy {
     }
 
     /// The port for clients.
-    pub(crate) const fn port(&self) -> u16 {
+    pub const fn port(&self) -> u16 {
         self.port
     }
 
     /// Where clients of NATS connect.
-    pub(crate) fn url(&self) -> String {
+    pub fn url(&self) -> String {
         format!("nats://127.0.0.1:{}", self.port)
     }
 
@@ -98,70 +98,70 @@ impl Proxy {
     }
 
     /// From now on no bytes pass, and the connections stay open.
-    pub(crate) fn silence(&self) {
+    pub fn silence(&self) {
         self.set(Mode::Silent);
     }
 
     /// From now on the server gets everything, and after this many more answers nobody gets one.
-    pub(crate) fn hold_answers_after(&self, answers: usize) {
+    pub fn hold_answers_after(&self, answers: usize) {
         self.set(Mode::WithoutAnswers(answers));
     }
 
     /// From now on each piece of bytes arrives this much later.
-    pub(crate) fn slow_down(&self, delay: Duration) {
+    pub fn slow_down(&self, delay: Duration) {
         self.set(Mode::Slow(delay));
     }
 
     /// From now on this many bytes a second pass towards the clients.
-    pub(crate) fn limit_rate(&self, bytes_per_second: u32) {
+    pub fn limit_rate(&self, bytes_per_second: u32) {
         self.set(Mode::Limited(bytes_per_second));
     }
 
     /// The number of connections so far.
-    pub(crate) fn connections(&self) -> usize {
+    pub fn connections(&self) -> usize {
         self.network.borrow().connections
     }
 
     /// The bytes that have passed towards the clients.
-    pub(crate) fn carried(&self) -> usize {
+    pub fn carried(&self) -> usize {
         self.network.borrow().carried
     }
 
     /// Closes every connection. New ones work.
-    pub(crate) fn cut(&self) {
+    pub fn cut(&self) {
         self.network.send_modify(Network::cut);
     }
 
     /// Closes all connections as soon as one client has sent this many more bytes. New ones work.
-    pub(crate) fn cut_after(&self, bytes: usize) {
+    pub fn cut_after(&self, bytes: usize) {
         self.set(Mode::CutAfter(bytes));
     }
 
     /// Closes all connections after every `period` commits, so that the server commits and the
     /// client gets no response. New connections work.
-    pub(crate) fn cut_after_commits(&self, period: usize, times: usize) {
+    pub fn cut_after_commits(&self, period: usize, times: usize) {
         let left = period * times;
         self.set(Mode::CutAfterCommits { period, left });
     }
 
     /// Closes all connections once, so that the server gets the request with this text and the client
     /// gets no response. New connections work.
-    pub(crate) fn cut_after_request(&self, text: &'static str) {
+    pub fn cut_after_request(&self, text: &'static str) {
         self.set(Mode::CutAfterRequest(text));
     }
 
     /// From now on PostgreSQL's `ReadyForQuery` arrives after the rest of its response.
-    pub(crate) fn delay_ends_of_responses(&self) {
+    pub fn delay_ends_of_responses(&self) {
         self.set(Mode::LateEnds);
     }
 
     /// Closes every connection, and every new one at once.
-    pub(crate) fn refuse(&self) {
+    pub fn refuse(&self) {
         self.set(Mode::Refused);
     }
 
     /// Everything comes through again.
-    pub(crate) fn open(&self) {
+    pub fn open(&self) {
         self.set(Mode::Open);
     }
 }

@@ -17,18 +17,18 @@ static CONNECTIONS: AtomicU64 = AtomicU64::new(0);
 
 /// One raw connection.
 #[derive(Debug)]
-pub(crate) struct RawClient {
+pub struct RawClient {
     stream: BufReader<TcpStream>,
     inbox: String,
 }
 
 impl RawClient {
-    pub(crate) async fn connect(server: &Server) -> Self {
+    pub async fn connect(server: &Server) -> Self {
         Self::connect_with(server, "").await
     }
 
     /// The same, signed in.
-    pub(crate) async fn connect_as(server: &Server, user: &str, password: &str) -> Self {
+    pub async fn connect_as(server: &Server, user: &str, password: &str) -> Self {
         Self::connect_with(
             server,
             &format!(",\"user\":\"{user}\",\"pass\":\"{password}\""),
@@ -56,23 +56,18 @@ impl RawClient {
     }
 
     /// `PUB` with any body. Returns the sequence.
-    pub(crate) async fn publish(&mut self, subject: &str, payload: &[u8]) -> u64 {
+    pub async fn publish(&mut self, subject: &str, payload: &[u8]) -> u64 {
         self.publish_bytes(subject.as_bytes(), None, payload).await
     }
 
     /// `HPUB` with any header block, its closing empty line included. Returns the sequence.
-    pub(crate) async fn publish_with_block(
-        &mut self,
-        subject: &str,
-        block: &[u8],
-        payload: &[u8],
-    ) -> u64 {
+    pub async fn publish_with_block(&mut self, subject: &str, block: &[u8], payload: &[u8]) -> u64 {
         self.publish_bytes(subject.as_bytes(), Some(block), payload)
             .await
     }
 
     /// `PUB` or `HPUB` with any subject that the protocol can carry. Returns the sequence.
-    pub(crate) async fn publish_bytes(
+    pub async fn publish_bytes(
         &mut self,
         subject: &[u8],
         block: Option<&[u8]>,
@@ -98,7 +93,7 @@ impl RawClient {
     }
 
     /// Pulls messages from durable `w` of stream `SRC` and leaves them unsettled.
-    pub(crate) async fn pull_and_leave(mut self, count: usize) {
+    pub async fn pull_and_leave(mut self, count: usize) {
         let batch = count.to_string();
         let pull = format!(
             "PUB $JS.API.CONSUMER.MSG.NEXT.SRC.w raw {}\r\n{batch}\r\n",

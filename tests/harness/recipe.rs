@@ -3,7 +3,7 @@
 use regex::Regex;
 
 /// The lines of jetsink's log or standard error that are warnings.
-pub(crate) fn warnings_in(output: &str) -> Vec<&str> {
+pub fn warnings_in(output: &str) -> Vec<&str> {
     let warning = Regex::new(r#"(?i)(^|: |Z |^ *)warning[: ]|Z +WARN |"level":"WARN""#).unwrap();
     output
         .lines()
@@ -13,7 +13,7 @@ pub(crate) fn warnings_in(output: &str) -> Vec<&str> {
 
 /// Fails unless the page announces each warning with a part of its text, as in: jetsink warns "finds no value".
 #[track_caller]
-pub(crate) fn assert_announced(output: &str, page: &str) {
+pub fn assert_announced(output: &str, page: &str) {
     let page = page.replace('\n', " ");
     let announcement = Regex::new(r#"\bwarns?\b[^".]*"([^"]+)""#).unwrap();
     let announced: Vec<_> = announcement

@@ -11,10 +11,10 @@ use super::{Client, DEADLINE};
 const MARK: &str = "STREAM.INFO.MARK";
 
 #[derive(Debug)]
-pub(crate) struct RequestLog(Subscriber);
+pub struct RequestLog(Subscriber);
 
 impl Client {
-    pub(crate) async fn watch_requests(&self) -> RequestLog {
+    pub async fn watch_requests(&self) -> RequestLog {
         let mut log = RequestLog(self.core().subscribe("$JS.API.>").await.unwrap());
         log.until_now(self).await;
         log
@@ -23,7 +23,7 @@ impl Client {
 
 impl RequestLog {
     /// The operations and arguments of the requests since the last call.
-    pub(crate) async fn until_now(&mut self, client: &Client) -> Vec<(String, Value)> {
+    pub async fn until_now(&mut self, client: &Client) -> Vec<(String, Value)> {
         client.try_api(MARK, &Value::Null).await.unwrap_err();
         let mut requests = Vec::new();
         loop {

@@ -18,20 +18,20 @@ use super::{
 
 /// Longer than any wait of a test. A busy machine therefore causes no redelivery, and a test that
 /// relies on one without [`RigPlan::redelivering`] always fails.
-pub(crate) const ACK_WAIT_NANOS: u64 = 600_000_000_000;
+pub const ACK_WAIT_NANOS: u64 = 600_000_000_000;
 const _: () = assert!(DEADLINE.as_nanos() < ACK_WAIT_NANOS as u128);
 /// With a shorter window in the dead-letter stream, the daemon warns at this ack wait.
-pub(crate) const DUPLICATE_WINDOW_NANOS: u64 = 2 * ACK_WAIT_NANOS + 30_000_000_000;
+pub const DUPLICATE_WINDOW_NANOS: u64 = 2 * ACK_WAIT_NANOS + 30_000_000_000;
 
 /// The settings of a rig that a test can change.
 #[derive(Clone, Debug)]
-pub(crate) struct RigPlan {
-    pub(crate) server: ServerPlan,
-    pub(crate) source: Value,
-    pub(crate) dead_letters: Value,
-    pub(crate) durable: Value,
+pub struct RigPlan {
+    pub server: ServerPlan,
+    pub source: Value,
+    pub dead_letters: Value,
+    pub durable: Value,
     /// The user whom the tests themselves sign in as, if the server asks for one.
-    pub(crate) login: Option<(&'static str, &'static str)>,
+    pub login: Option<(&'static str, &'static str)>,
 }
 
 impl Default for RigPlan {
@@ -51,48 +51,48 @@ impl Default for RigPlan {
 
 impl RigPlan {
     /// The default plan, but the durable never gives up on a message.
-    pub(crate) fn unlimited_deliveries() -> Self {
+    pub fn unlimited_deliveries() -> Self {
         Self::default().durable("max_deliver", -1)
     }
 
     /// For a test that needs redeliveries, as after a kill: the ack wait is two seconds. On a busy
     /// machine any message can then come again, so the test must not count deliveries.
-    pub(crate) fn redelivering() -> Self {
+    pub fn redelivering() -> Self {
         Self::unlimited_deliveries().durable("ack_wait", 2_000_000_000_u64)
     }
 
     /// The same on the new or the old server.
-    pub(crate) const fn on(mut self, kind: ServerKind) -> Self {
+    pub const fn on(mut self, kind: ServerKind) -> Self {
         self.server.kind = kind;
         self
     }
 
     /// Sets one field of the durable.
-    pub(crate) fn durable(mut self, field: &str, value: impl Into<Value>) -> Self {
+    pub fn durable(mut self, field: &str, value: impl Into<Value>) -> Self {
         self.durable[field] = value.into();
         self
     }
 
     /// Sets one field of the source stream.
-    pub(crate) fn source(mut self, field: &str, value: impl Into<Value>) -> Self {
+    pub fn source(mut self, field: &str, value: impl Into<Value>) -> Self {
         self.source[field] = value.into();
         self
     }
 
     /// Sets one field of the dead-letter stream.
-    pub(crate) fn dead_letters(mut self, field: &str, value: impl Into<Value>) -> Self {
+    pub fn dead_letters(mut self, field: &str, value: impl Into<Value>) -> Self {
         self.dead_letters[field] = value.into();
         self
     }
 
     /// Adds to the server's configuration.
-    pub(crate) fn server(mut self, extra: &str) -> Self {
+    pub fn server(mut self, extra: &str) -> Self {
         self.server.extra = format!("{}\n{extra}", self.server.extra);
         self
     }
 
     /// Starts the server and makes streams and durable.
-    pub(crate) async fn start(self) -> Rig {
+    pub async fn start(self) -> Rig {
         let options = self
             .login
             .map_or_else(ConnectOptions::new, |(user, password)| {
@@ -102,7 +102,7 @@ impl RigPlan {
     }
 
     /// The same, for a server that the tests can reach only with these options.
-    pub(crate) async fn start_as(self, options: ConnectOptions) -> Rig {
+    pub async fn start_as(self, options: ConnectOptions) -> Rig {
         let server = Server::start(&self.server).await;
         let client = Client::connect(&server, options).await;
         self.make(&client).await;
@@ -114,7 +114,7 @@ impl RigPlan {
     }
 
     /// Makes streams and durable.
-    pub(crate) async fn make(&self, client: &Client) {
+    pub async fn make(&self, client: &Client) {
         client.create_stream(&self.source).await;
         client.create_stream(&self.dead_letters).await;
         client.create_consumer("SRC", &self.durable).await;
@@ -123,9 +123,9 @@ impl RigPlan {
 
 /// The running rig.
 #[derive(Debug)]
-pub(crate) struct Rig {
-    pub(crate) server: Server,
-    pub(crate) client: Client,
+pub struct Rig {
+    pub server: Server,
+    pub client: Client,
     directory: TempDir,
     /// Whether a busy machine can raise the delivery count of any message, without a limit.
     is_redelivering: bool,
@@ -133,12 +133,12 @@ pub(crate) struct Rig {
 
 impl Rig {
     /// Starts a rig with the default plan.
-    pub(crate) async fn start() -> Self {
+    pub async fn start() -> Self {
         RigPlan::default().start().await
     }
 
     /// A rig on a server whose streams and durable are made already.
-    pub(crate) fn on(server: Server, client: Client) -> Self {
+    pub fn on(server: Server, client: Client) -> Self {
         Self {
             server,
             client,
@@ -148,17 +148,17 @@ impl Rig {
     }
 
     /// Where the file sink writes.
-    pub(crate) fn sink(&self) -> PathBuf {
+    pub fn sink(&self) -> PathBuf {
         self.directory.path().join("sink")
     }
 
     /// A folder for whatever else a test needs.
-    pub(crate) fn folder(&self) -> &Path {
+    pub fn folder(&self) -> &Path {
         self.directory.path()
     }
 
     /// The daemon's settings on this rig.
-    pub(crate) fn settings(&self) -> Settings {
+    pub fn settings(&self) -> Settings {
         let mut settings = Settings::parse(
             r#"
             [consumer]
@@ -188,7 +188,7 @@ impl Rig {
     }
 
     /// The same, with a size policy that [`oversized`] bodies break and [`small`] ones do not.
-    pub(crate) fn settings_for_small(&self) -> Settings {
+    pub fn settings_for_small(&self) -> Settings {
         let mut settings = self.settings();
         settings.set("size_policy.max_payload_bytes", "1 KiB");
         settings
@@ -196,7 +196,7 @@ impl Rig {
 
     /// The same with the default limits of the daemon. Each kill of a daemon or a server raises the delivery count of good
     /// messages. Tests that kill often would reach the rig's crash limit of 3.
-    pub(crate) fn settings_with_usual_limits(&self) -> Settings {
+    pub fn settings_with_usual_limits(&self) -> Settings {
         let mut settings = self.settings();
         settings
             .unset("delivery.max_attempts")
@@ -205,12 +205,12 @@ impl Rig {
     }
 
     /// A daemon with the rig's own settings.
-    pub(crate) fn daemon(&self) -> Daemon {
+    pub fn daemon(&self) -> Daemon {
         Daemon::start(&self.settings(), &[])
     }
 
     /// Publishes the payloads, and lets the durable of these settings reject them for their size.
-    pub(crate) async fn reject(&self, settings: &Settings, payloads: &[&str]) {
+    pub async fn reject(&self, settings: &Settings, payloads: &[&str]) {
         self.client
             .publish_many(
                 "src.a",
@@ -225,7 +225,7 @@ impl Rig {
     }
 
     /// The stream sequences that stand in dead letters, sorted, repeats included.
-    pub(crate) async fn dead_letters(&self) -> Vec<u64> {
+    pub async fn dead_letters(&self) -> Vec<u64> {
         let stored = self.client.messages("DLQ").await;
         let own = stored.iter().map(|letter| {
             letter
@@ -241,7 +241,7 @@ impl Rig {
 
     /// Publishes good messages until these have their dead letters: only stored messages show that the sink is not to blame.
     /// Returns the sequences of the good ones.
-    pub(crate) async fn publish_until_dead_letters(&self, subject: &str, bad: &[u64]) -> Vec<u64> {
+    pub async fn publish_until_dead_letters(&self, subject: &str, bad: &[u64]) -> Vec<u64> {
         let mut good = Vec::new();
         eventually_promptly("the bad messages have their dead letters", async || {
             good.push(self.client.publish(subject, "{\"n\":0}").await);
@@ -256,7 +256,7 @@ impl Rig {
     }
 
     /// Waits until a daemon pulls. A ready daemon can still run its first probe, and the end of a probe frees space on a full disk.
-    pub(crate) async fn has_open_pull(&self) {
+    pub async fn has_open_pull(&self) {
         eventually("a pull is open", async || {
             let info = self.client.consumer_info("SRC", "w").await;
             ensure(info["num_waiting"] != 0, info.to_string())
@@ -265,18 +265,18 @@ impl Rig {
     }
 
     /// Waits until the durable has nothing left: nothing pending, nothing unsettled.
-    pub(crate) async fn drained(&self) {
+    pub async fn drained(&self) {
         self.settled("SRC", "w").await;
     }
 
     /// The same for another durable.
-    pub(crate) async fn settled(&self, stream: &str, durable: &str) {
+    pub async fn settled(&self, stream: &str, durable: &str) {
         self.client.drained(stream, durable).await;
     }
 
     /// Checks that exactly this many rejected messages are unsettled, also after the daemon has
     /// tried again to publish a dead letter.
-    pub(crate) async fn keeps_unsettled(&self, daemon: &mut Daemon, rejected: u64) {
+    pub async fn keeps_unsettled(&self, daemon: &mut Daemon, rejected: u64) {
         // The daemon acknowledges good messages shortly after they are in the sink.
         eventually("only rejected messages are unsettled", async || {
             let info = self.client.consumer_info("SRC", "w").await;
@@ -292,7 +292,7 @@ impl Rig {
     }
 
     /// Every stored sequence is in the sink or in a dead letter at least once.
-    pub(crate) async fn all_accounted_for(&self) {
+    pub async fn all_accounted_for(&self) {
         let state = self.client.stream_info("SRC").await["state"].clone();
         let (first, last) = (
             state["first_seq"].as_u64().unwrap(),
@@ -312,7 +312,7 @@ impl Rig {
     }
 
     /// Waits until the sink holds exactly these sequences, each once.
-    pub(crate) async fn sink_holds(&self, expected: &[u64]) {
+    pub async fn sink_holds(&self, expected: &[u64]) {
         eventually("the sink holds each expected message once", async || {
             let found = sequences(&self.sink());
             ensure(found == expected, format!("{found:?}"))
@@ -322,14 +322,14 @@ impl Rig {
 }
 
 /// Bodies that every policy lets pass.
-pub(crate) fn small(count: usize) -> Vec<Vec<u8>> {
+pub fn small(count: usize) -> Vec<Vec<u8>> {
     (0..count)
         .map(|number| format!("{{\"number\":{number}}}").into_bytes())
         .collect()
 }
 
 /// Bodies that break the policy of [`Rig::settings_for_small`].
-pub(crate) fn oversized(count: usize) -> Vec<Vec<u8>> {
+pub fn oversized(count: usize) -> Vec<Vec<u8>> {
     (0..count)
         .map(|number| {
             format!("{{\"number\":{number},\"pad\":\"{}\"}}", "x".repeat(2000)).into_bytes()
@@ -338,7 +338,7 @@ pub(crate) fn oversized(count: usize) -> Vec<Vec<u8>> {
 }
 
 /// Runs a test on the newest and on the oldest server that jetsink supports, side by side.
-pub(crate) async fn on_both(test: impl AsyncFn(ServerKind)) {
+pub async fn on_both(test: impl AsyncFn(ServerKind)) {
     tokio::join!(
         Box::pin(test(ServerKind::New)),
         Box::pin(test(ServerKind::Old))

@@ -19,23 +19,23 @@ const LOST_PULL_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A server, a client that may do everything, and a folder.
 #[derive(Debug)]
-pub(crate) struct Sandbox {
-    pub(crate) server: Server,
-    pub(crate) client: Client,
+pub struct Sandbox {
+    pub server: Server,
+    pub client: Client,
     directory: TempDir,
 }
 
 /// The result of `check --connect`.
 #[derive(Debug)]
-pub(crate) struct Checked {
-    pub(crate) code: Option<i32>,
+pub struct Checked {
+    pub code: Option<i32>,
     findings: Vec<Value>,
 }
 
 impl Checked {
     /// Fails the test unless a finding has this code, this level and all these words.
     #[track_caller]
-    pub(crate) fn says(&self, code: &str, level: &str, words: &[&str]) {
+    pub fn says(&self, code: &str, level: &str, words: &[&str]) {
         let fits = |finding: &&Value| {
             let text = format!("{} {}", finding["seen"], finding["remedy"]);
             finding["code"] == code
@@ -49,7 +49,7 @@ impl Checked {
     }
 
     /// How many findings have this code.
-    pub(crate) fn count(&self, code: &str) -> usize {
+    pub fn count(&self, code: &str) -> usize {
         self.findings
             .iter()
             .filter(|finding| finding["code"] == code)
@@ -58,7 +58,7 @@ impl Checked {
 
     /// Fails the test if a finding has this code.
     #[track_caller]
-    pub(crate) fn is_silent_about(&self, code: &str) {
+    pub fn is_silent_about(&self, code: &str) {
         assert!(
             self.findings.iter().all(|finding| finding["code"] != code),
             "{code} in {self:#?}"
@@ -67,7 +67,7 @@ impl Checked {
 
     /// Fails the test unless all findings have the level `info` and the exit code is 0.
     #[track_caller]
-    pub(crate) fn is_healthy(&self) {
+    pub fn is_healthy(&self) {
         let facts = self
             .findings
             .iter()
@@ -77,7 +77,7 @@ impl Checked {
 }
 
 impl Sandbox {
-    pub(crate) async fn start(kind: ServerKind) -> Self {
+    pub async fn start(kind: ServerKind) -> Self {
         let server = Server::start(&ServerPlan {
             kind,
             ..ServerPlan::default()
@@ -89,13 +89,13 @@ impl Sandbox {
         sandbox
     }
 
-    pub(crate) async fn make_dead_letter_stream(&self) {
+    pub async fn make_dead_letter_stream(&self) {
         let config = json!({ "discard": "new", "duplicate_window": DUPLICATE_WINDOW_NANOS });
         self.stream("DLQ", config).await;
     }
 
     /// A sandbox on a server that runs already.
-    pub(crate) fn on(server: Server, client: Client) -> Self {
+    pub fn on(server: Server, client: Client) -> Self {
         Self {
             server,
             client,
@@ -104,17 +104,17 @@ impl Sandbox {
     }
 
     /// Where the file sink writes.
-    pub(crate) fn sink(&self) -> PathBuf {
+    pub fn sink(&self) -> PathBuf {
         self.directory.path().join("sink")
     }
 
     /// A folder for whatever else a test needs.
-    pub(crate) fn folder(&self) -> &Path {
+    pub fn folder(&self) -> &Path {
         self.directory.path()
     }
 
     /// A stream that captures `<name in lower case>.>`, with these fields changed.
-    pub(crate) async fn stream(&self, name: &str, change: Value) {
+    pub async fn stream(&self, name: &str, change: Value) {
         let mut config = json!({ "name": name, "subjects": [format!("{}.>", name.to_lowercase())],
                                  "retention": "limits", "storage": "file" });
         config
@@ -125,7 +125,7 @@ impl Sandbox {
     }
 
     /// A healthy durable of the daemon, with these fields changed.
-    pub(crate) async fn durable(&self, stream: &str, name: &str, change: Value) {
+    pub async fn durable(&self, stream: &str, name: &str, change: Value) {
         let mut config = json!({ "durable_name": name, "ack_policy": "explicit", "deliver_policy": "all",
                                  "ack_wait": ACK_WAIT_NANOS, "max_deliver": -1 });
         config
@@ -136,7 +136,7 @@ impl Sandbox {
     }
 
     /// The daemon's settings for durable `w` of a stream.
-    pub(crate) fn settings(&self, stream: &str) -> Settings {
+    pub fn settings(&self, stream: &str) -> Settings {
         let mut settings = Settings::default();
         settings
             .set("nats.servers", vec![self.server.url()])
@@ -152,7 +152,7 @@ impl Sandbox {
     }
 
     /// Runs `jetsink` with a configuration file.
-    pub(crate) async fn run(&self, settings: &Settings, words: &[&str]) -> CommandOutput {
+    pub async fn run(&self, settings: &Settings, words: &[&str]) -> CommandOutput {
         let file = tempfile::Builder::new()
             .suffix(".toml")
             .tempfile_in(self.directory.path())
@@ -162,7 +162,7 @@ impl Sandbox {
     }
 
     /// Runs `jetsink check --connect`.
-    pub(crate) async fn check(&self, settings: &Settings) -> Checked {
+    pub async fn check(&self, settings: &Settings) -> Checked {
         let ran = self
             .run(settings, &["check", "--connect", "--format", "json"])
             .await;
@@ -175,13 +175,7 @@ impl Sandbox {
 
     /// The check and the daemon agree: the check reports this, and the daemon reports the same and exits, or becomes
     /// ready.
-    pub(crate) async fn both_say(
-        &self,
-        settings: &Settings,
-        code: &str,
-        level: &str,
-        words: &[&str],
-    ) {
+    pub async fn both_say(&self, settings: &Settings, code: &str, level: &str, words: &[&str]) {
         let checked = self.check(settings).await;
         checked.says(code, level, words);
         let is_refused = level == "refusal";
@@ -207,7 +201,7 @@ impl Sandbox {
     }
 
     /// Pulls one message after the other until none is left, and answers each with `settlement`. Returns the number of messages.
-    pub(crate) async fn pull(
+    pub async fn pull(
         &self,
         stream: &str,
         durable: &str,

@@ -9,30 +9,30 @@ use serde_json::Value;
 
 /// One line of a segment.
 #[derive(Clone, Debug)]
-pub(crate) struct Record {
-    pub(crate) json: Value,
+pub struct Record {
+    pub json: Value,
 }
 
 impl Record {
     /// Its sequence in the stream.
-    pub(crate) fn sequence(&self) -> u64 {
+    pub fn sequence(&self) -> u64 {
         self.json["stream_sequence"].as_u64().unwrap()
     }
 }
 
 /// All records that are stored now. In an open segment, a last line without a newline is still being written and is left out. Any
 /// other incomplete line fails the test.
-pub(crate) fn records(directory: &Path) -> Vec<Record> {
+pub fn records(directory: &Path) -> Vec<Record> {
     read(directory, true)
 }
 
 /// All records, when no daemon writes any more. Every incomplete line fails the test.
-pub(crate) fn whole_records(directory: &Path) -> Vec<Record> {
+pub fn whole_records(directory: &Path) -> Vec<Record> {
     read(directory, false)
 }
 
 /// The stream sequences of all records, sorted, repeats included.
-pub(crate) fn sequences(directory: &Path) -> Vec<u64> {
+pub fn sequences(directory: &Path) -> Vec<u64> {
     let mut sequences = records(directory)
         .iter()
         .map(Record::sequence)

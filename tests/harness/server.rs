@@ -10,10 +10,11 @@ use tempfile::TempDir;
 use tokio::task::spawn_blocking;
 
 use super::{ensure, eventually, free_port};
+use crate::in_repository;
 
 /// Which nats-server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ServerKind {
+pub enum ServerKind {
     /// The newest one this project is tested with.
     New,
     /// The oldest one: 2.9.
@@ -36,7 +37,7 @@ impl ServerKind {
 
     fn find(self) -> Result<PathBuf, String> {
         let output = Command::new("python3")
-            .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/nats_server.py"))
+            .arg(in_repository("tests/nats_server.py"))
             .arg(format!("{self:?}").to_lowercase())
             .output()
             .map_err(|error| format!("the tests need python3: {error}"))?;
@@ -50,16 +51,16 @@ impl ServerKind {
 
 /// How a server is set up.
 #[derive(Clone, Debug)]
-pub(crate) struct ServerPlan {
-    pub(crate) kind: ServerKind,
+pub struct ServerPlan {
+    pub kind: ServerKind,
     /// Added to the configuration file as it is.
-    pub(crate) extra: String,
+    pub extra: String,
 }
 
 impl Default for ServerPlan {
     fn default() -> Self {
         Self {
-            kind: if env!("CARGO_CRATE_NAME") == "end_to_end" {
+            kind: if is_end_to_end_suite() {
                 ServerKind::Any
             } else {
                 ServerKind::New
@@ -71,7 +72,7 @@ impl Default for ServerPlan {
 
 /// One nats-server with JetStream on files, in a temp folder, on a loopback port that it keeps over restarts.
 #[derive(Debug)]
-pub(crate) struct Server {
+pub struct Server {
     binary: PathBuf,
     directory: TempDir,
     port: u16,
@@ -80,7 +81,7 @@ pub(crate) struct Server {
 
 impl Server {
     /// Starts a server and waits until it accepts connections.
-    pub(crate) async fn start(plan: &ServerPlan) -> Self {
+    pub async fn start(plan: &ServerPlan) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let mut server = Self {
             binary: plan.kind.binary().await,
@@ -94,7 +95,7 @@ impl Server {
     }
 
     /// Writes the configuration file. The server reads it at its next start, or at [`reload`](Self::reload).
-    pub(crate) fn configure(&self, extra: &str) {
+    pub fn configure(&self, extra: &str) {
         let folder = self.directory.path().display();
         let port = self.port;
         let text = format!(
@@ -109,7 +110,7 @@ impl Server {
     }
 
     /// Starts it again, if it does not run, on the same port and store, and waits until it takes connections.
-    pub(crate) async fn restart(&mut self) {
+    pub async fn restart(&mut self) {
         assert!(self.child.is_none(), "the server runs already");
         let output = File::create(self.directory.path().join("output")).unwrap();
         let child = Command::new(&self.binary)
@@ -155,7 +156,7 @@ impl Server {
     }
 
     /// Kills the server (SIGKILL).
-    pub(crate) fn kill(&mut self) {
+    pub fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
             child.kill().unwrap();
             child.wait().unwrap();
@@ -163,12 +164,12 @@ impl Server {
     }
 
     /// Stops the server in good order (SIGTERM).
-    pub(crate) async fn stop(&mut self) {
+    pub async fn stop(&mut self) {
         self.end_by(Signal::TERM).await;
     }
 
     /// Stops the server with this signal, and waits until it has ended.
-    pub(crate) async fn end_by(&mut self, signal: Signal) {
+    pub async fn end_by(&mut self, signal: Signal) {
         self.signal(signal);
         let mut child = self.child.take().unwrap();
         eventually("the server stops", async || {
@@ -183,7 +184,7 @@ impl Server {
     /// Waits until the disk has an ack floor of at least this many deliveries (at most 127) for
     /// durable `w`. The server saves the floor in the background, and version 2.9 can stop before
     /// that. After its restart it would deliver the messages again.
-    pub(crate) async fn has_saved_the_ack_floor(&self, deliveries: u8) {
+    pub async fn has_saved_the_ack_floor(&self, deliveries: u8) {
         let state = self.store().join("jetstream/$G/streams/SRC/obs/w/o.dat");
         eventually("the server saves the ack floor", async || {
             match fs::read(&state).as_deref() {
@@ -196,7 +197,7 @@ impl Server {
     }
 
     /// Pauses the server (SIGSTOP). Its connections stay open.
-    pub(crate) fn pause(&self) {
+    pub fn pause(&self) {
         self.signal(Signal::STOP);
         // On a busy machine the signal takes a while to arrive.
         let child = self.child.as_ref().expect("the server does not run");
@@ -208,12 +209,12 @@ impl Server {
     }
 
     /// Ends [`pause`](Self::pause).
-    pub(crate) fn resume(&self) {
+    pub fn resume(&self) {
         self.signal(Signal::CONT);
     }
 
     /// Reads its configuration anew (SIGHUP).
-    pub(crate) fn reload(&self) {
+    pub fn reload(&self) {
         self.signal(Signal::HUP);
     }
 
@@ -223,28 +224,28 @@ impl Server {
     }
 
     /// Where clients connect.
-    pub(crate) fn url(&self) -> String {
+    pub fn url(&self) -> String {
         format!("nats://127.0.0.1:{}", self.port)
     }
 
     /// Its process id, while it runs.
     #[allow(dead_code, reason = "only benches ask")]
-    pub(crate) fn id(&self) -> u32 {
+    pub fn id(&self) -> u32 {
         self.child.as_ref().expect("the server does not run").id()
     }
 
     /// Everything it has logged.
-    pub(crate) fn log(&self) -> String {
+    pub fn log(&self) -> String {
         fs::read_to_string(self.directory.path().join("server.log")).unwrap_or_default()
     }
 
     /// Its port.
-    pub(crate) const fn port(&self) -> u16 {
+    pub const fn port(&self) -> u16 {
         self.port
     }
 
     /// Copies the store, or this folder in it, for [`set_back`](Self::set_back). The server must be stopped.
-    pub(crate) fn saved(&self, folder: &str) -> TempDir {
+    pub fn saved(&self, folder: &str) -> TempDir {
         assert!(self.child.is_none(), "the server runs");
         let saved = tempfile::tempdir().unwrap();
         copy_folder(&self.store().join(folder), saved.path());
@@ -252,7 +253,7 @@ impl Server {
     }
 
     /// Puts such a copy back, like a restored backup. The server must be stopped.
-    pub(crate) fn set_back(&self, folder: &str, saved: impl AsRef<Path>) {
+    pub fn set_back(&self, folder: &str, saved: impl AsRef<Path>) {
         assert!(self.child.is_none(), "the server runs");
         let folder = self.store().join(folder);
         fs::remove_dir_all(&folder).unwrap();
@@ -265,7 +266,7 @@ impl Server {
 }
 
 /// Copies a folder with everything in it.
-pub(crate) fn copy_folder(from: &Path, to: &Path) {
+pub fn copy_folder(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
         let target = to.join(entry.file_name());
@@ -289,4 +290,11 @@ impl Drop for Server {
         }
         self.kill();
     }
+}
+
+/// That suite is part of a plain `cargo test`, so it runs at whatever server is installed.
+fn is_end_to_end_suite() -> bool {
+    let program = std::env::current_exe().unwrap();
+    let name = program.file_name().unwrap().to_string_lossy();
+    name.starts_with("end_to_end-")
 }

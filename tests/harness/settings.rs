@@ -6,20 +6,20 @@ use toml::{Table, Value};
 
 /// The content of a configuration file.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Settings {
+pub struct Settings {
     root: Table,
 }
 
 impl Settings {
     /// Reads TOML.
-    pub(crate) fn parse(text: &str) -> Self {
+    pub fn parse(text: &str) -> Self {
         Self {
             root: text.parse().unwrap(),
         }
     }
 
     /// Sets one key, named by its path: `delivery.max_attempts`.
-    pub(crate) fn set(&mut self, path: &str, value: impl Into<Value>) -> &mut Self {
+    pub fn set(&mut self, path: &str, value: impl Into<Value>) -> &mut Self {
         let (section, key) = path
             .rsplit_once('.')
             .expect("a path names a section and a key");
@@ -35,13 +35,13 @@ impl Settings {
     }
 
     /// Adds the sections of `other`. They replace sections of the same name.
-    pub(crate) fn merge(&mut self, other: &Self) -> &mut Self {
+    pub fn merge(&mut self, other: &Self) -> &mut Self {
         self.root.extend(other.root.clone());
         self
     }
 
     /// Takes out one key or a whole section.
-    pub(crate) fn unset(&mut self, path: &str) -> &mut Self {
+    pub fn unset(&mut self, path: &str) -> &mut Self {
         let mut names = path.split('.').collect::<Vec<_>>();
         let key = names.pop().unwrap();
         let table = names.into_iter().fold(&mut self.root, |table, name| {
@@ -53,20 +53,20 @@ impl Settings {
 
     /// Keeps a batch that is not full in memory for this long. A missed heartbeat would end the
     /// batch early, so the pulls become long enough to outlast a stall of four seconds.
-    pub(crate) fn linger(&mut self, duration: &str) -> &mut Self {
+    pub fn linger(&mut self, duration: &str) -> &mut Self {
         self.set("delivery.linger", duration)
             .set("consumer.expires", "12s")
     }
 
     /// Replaces the file sink by the files sink.
-    pub(crate) fn use_files_sink(&mut self, directory: &Path) -> &mut Self {
+    pub fn use_files_sink(&mut self, directory: &Path) -> &mut Self {
         self.unset("sink.file")
             .set("sink.type", "files")
             .set("sink.files.directory", directory.to_str().unwrap())
     }
 
     /// The text of the file.
-    pub(crate) fn text(&self) -> String {
+    pub fn text(&self) -> String {
         self.root.to_string()
     }
 }

@@ -15,22 +15,22 @@ use super::{
     Client, CommandOutput, DEADLINE, Jetsink, Server, ServerKind, ServerPlan, ensure, eventually,
 };
 
-pub(crate) struct Shell {
-    pub(crate) server: Server,
-    pub(crate) client: Client,
+pub struct Shell {
+    pub server: Server,
+    pub client: Client,
     /// Exported to every command.
-    pub(crate) variables: Vec<(&'static str, &'static str)>,
+    pub variables: Vec<(&'static str, &'static str)>,
     folder: TempDir,
 }
 
 /// A command that is running. It is killed when dropped.
-pub(crate) struct Job {
+pub struct Job {
     child: Child,
     stderr: NamedTempFile,
 }
 
 impl Shell {
-    pub(crate) async fn new(kind: ServerKind) -> Self {
+    pub async fn new(kind: ServerKind) -> Self {
         let plan = ServerPlan {
             kind,
             ..ServerPlan::default()
@@ -48,29 +48,29 @@ impl Shell {
     }
 
     /// Replaces the server by one with an empty store, which has only the stream `ORDERS`.
-    pub(crate) async fn lose_cluster(&mut self) {
+    pub async fn lose_cluster(&mut self) {
         let new = Self::new(ServerKind::New).await;
         (self.server, self.client) = (new.server, new.client);
     }
 
-    pub(crate) fn path(&self, name: &str) -> PathBuf {
+    pub fn path(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)
     }
 
-    pub(crate) async fn publish(&self, subject: &str, count: usize) {
+    pub async fn publish(&self, subject: &str, count: usize) {
         let orders = vec![br#"{"order":1}"#.to_vec(); count];
         self.client.publish_many(subject, orders).await;
     }
 
     /// Starts a command line. Begin it with `exec` to send it signals.
-    pub(crate) fn start(&self, line: &str) -> Job {
+    pub fn start(&self, line: &str) -> Job {
         let stderr = NamedTempFile::new().unwrap();
         let child = self.command(line).stderr(stderr.reopen().unwrap()).spawn();
         Job { child, stderr }
     }
 
     /// Starts a command line on a terminal without colours.
-    pub(crate) fn on_terminal(&self, line: &str) -> Terminal {
+    pub fn on_terminal(&self, line: &str) -> Terminal {
         Terminal::start(self.command(line).env("TERM", "xterm").env("NO_COLOR", "1"))
     }
 
@@ -82,13 +82,13 @@ impl Shell {
             .envs(&self.variables)
     }
 
-    pub(crate) async fn run(&self, line: &str) -> CommandOutput {
+    pub async fn run(&self, line: &str) -> CommandOutput {
         self.start(line).ends().await
     }
 
     /// Runs commands from this page of the manual. They must succeed, and cause no warning that the page
     /// does not announce.
-    pub(crate) async fn run_recipe(&self, commands: &str, page: &str) -> CommandOutput {
+    pub async fn run_recipe(&self, commands: &str, page: &str) -> CommandOutput {
         let ran = self.run(commands).await.assert_success();
         assert_announced(&ran.combined(), page);
         ran
@@ -96,11 +96,11 @@ impl Shell {
 }
 
 impl Job {
-    pub(crate) fn log(&self) -> String {
+    pub fn log(&self) -> String {
         std::fs::read_to_string(self.stderr.path()).unwrap()
     }
 
-    pub(crate) async fn logs(&self, text: &str) {
+    pub async fn logs(&self, text: &str) {
         eventually(text, async || {
             let log = self.log();
             ensure(log.contains(text), log)
@@ -108,12 +108,12 @@ impl Job {
         .await;
     }
 
-    pub(crate) fn signal(&self, signal: Signal) {
+    pub fn signal(&self, signal: Signal) {
         let id = i32::try_from(self.child.id().unwrap()).unwrap();
         kill_process(Pid::from_raw(id).unwrap(), signal).unwrap();
     }
 
-    pub(crate) async fn ends(self) -> CommandOutput {
+    pub async fn ends(self) -> CommandOutput {
         let output = timeout(DEADLINE, self.child.wait_with_output()).await;
         let err = std::fs::read_to_string(self.stderr.path()).unwrap();
         let output = output.unwrap_or_else(|_| panic!("the command does not end: {err}"));
@@ -128,20 +128,20 @@ impl Job {
 
 /// Fails the test unless the command has this exit code and has written this to standard error.
 #[track_caller]
-pub(crate) fn assert_ended(ran: &CommandOutput, code: i32, text: &str) {
+pub fn assert_ended(ran: &CommandOutput, code: i32, text: &str) {
     assert_eq!(ran.code, Some(code), "{}", ran.err);
     assert!(ran.err.contains(text), "{text:?} is not in: {}", ran.err);
 }
 
 /// The name of the durable that a run has printed.
-pub(crate) fn durable(ran: &CommandOutput) -> String {
+pub fn durable(ran: &CommandOutput) -> String {
     let (_, rest) = ran.err.split_once("Durable ").expect(&ran.err);
     rest.split(' ').next().unwrap().to_owned()
 }
 
 /// The first command of jetsink that a command has printed on a line of its own.
 #[track_caller]
-pub(crate) fn printed_command(ran: &CommandOutput) -> &str {
+pub fn printed_command(ran: &CommandOutput) -> &str {
     let mut lines = ran.err.lines();
     let command = lines.find(|line| line.starts_with("  jetsink "));
     command.unwrap_or_else(|| panic!("no command is in: {}", ran.err))

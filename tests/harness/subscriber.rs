@@ -10,22 +10,22 @@ use super::{MqttClient, MqttPublish, eventually};
 
 /// A message that a subscriber has heard.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Heard {
-    pub(crate) topic: String,
-    pub(crate) body: Vec<u8>,
-    pub(crate) retained: bool,
+pub struct Heard {
+    pub topic: String,
+    pub body: Vec<u8>,
+    pub retained: bool,
 }
 
 impl Heard {
     /// The body as JSON; null if it is something else.
-    pub(crate) fn json(&self) -> Value {
+    pub fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap_or_default()
     }
 }
 
 /// A subscription to all topics, with quality of service 0: the broker writes each message to the socket at once.
 #[derive(Debug)]
-pub(crate) struct Subscriber {
+pub struct Subscriber {
     port: u16,
     heard: Arc<Mutex<Vec<Heard>>>,
     reading: AbortHandle,
@@ -34,7 +34,7 @@ pub(crate) struct Subscriber {
 
 impl Subscriber {
     /// Subscribes at the broker on this loopback port.
-    pub(crate) async fn start(port: u16) -> Self {
+    pub async fn start(port: u16) -> Self {
         let heard = Arc::default();
         let reading = Self::listen(port, &heard).await;
         Self {
@@ -46,7 +46,7 @@ impl Subscriber {
     }
 
     /// Subscribes again after a restart of the broker.
-    pub(crate) async fn resubscribe(&mut self) {
+    pub async fn resubscribe(&mut self) {
         self.reading.abort();
         self.reading = Self::listen(self.port, &self.heard).await;
     }
@@ -68,13 +68,13 @@ impl Subscriber {
     }
 
     /// What it has heard so far.
-    pub(crate) fn so_far(&self) -> Vec<Heard> {
+    pub fn so_far(&self) -> Vec<Heard> {
         self.heard.lock().unwrap().clone()
     }
 
     /// Everything that the broker had confirmed before this call. The broker passes messages on in order, so the subscriber waits
     /// for one of its own.
-    pub(crate) async fn everything(&self) -> Vec<Heard> {
+    pub async fn everything(&self) -> Vec<Heard> {
         let marker = {
             let mut markers = self.markers.lock().unwrap();
             *markers += 1;
@@ -95,7 +95,7 @@ impl Subscriber {
     }
 
     /// The number `n` in the body of each message, in order.
-    pub(crate) async fn numbers(&self) -> Vec<u64> {
+    pub async fn numbers(&self) -> Vec<u64> {
         self.everything()
             .await
             .iter()
@@ -104,7 +104,7 @@ impl Subscriber {
     }
 
     /// The same for code that is not async. The test needs a runtime with several threads.
-    pub(crate) fn numbers_now(&self) -> Vec<u64> {
+    pub fn numbers_now(&self) -> Vec<u64> {
         block_in_place(|| Handle::current().block_on(self.numbers()))
     }
 }

@@ -15,7 +15,7 @@ use super::{DEADLINE, Jetsink, Server, ensure, eventually};
 
 /// A command that runs on a pseudo-terminal of its own, of 80 columns.
 #[derive(Debug)]
-pub(crate) struct Terminal {
+pub struct Terminal {
     child: Child,
     keyboard: File,
     screen: Arc<Mutex<Vec<u8>>>,
@@ -23,12 +23,12 @@ pub(crate) struct Terminal {
 
 impl Terminal {
     /// Starts `jetsink dlq …` on a server, all three streams on the terminal.
-    pub(crate) fn dlq(server: &Server, arguments: &[&str]) -> Self {
+    pub fn dlq(server: &Server, arguments: &[&str]) -> Self {
         Self::start(dlq_command(server, arguments))
     }
 
     /// Starts `jetsink …` with this terminal as its controlling one, so that it learns of a new size.
-    pub(crate) fn jetsink(arguments: &[&str]) -> Self {
+    pub fn jetsink(arguments: &[&str]) -> Self {
         Self::start(Jetsink::under(&["setsid", "--ctty"]).args(arguments))
     }
 
@@ -68,12 +68,12 @@ impl Terminal {
     }
 
     /// Everything that the command has written so far, control characters included.
-    pub(crate) fn text(&self) -> String {
+    pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.screen.lock().unwrap()).into_owned()
     }
 
     /// Waits until the command has written this text.
-    pub(crate) async fn shows(&self, text: &str) {
+    pub async fn shows(&self, text: &str) {
         eventually(text, async || {
             let shown = self.text();
             ensure(shown.contains(text), shown)
@@ -82,25 +82,25 @@ impl Terminal {
     }
 
     /// Types a line.
-    pub(crate) fn types(&mut self, line: &str) {
+    pub fn types(&mut self, line: &str) {
         self.keyboard
             .write_all(format!("{line}\n").as_bytes())
             .unwrap();
     }
 
     /// Presses keys.
-    pub(crate) fn presses(&mut self, keys: &str) {
+    pub fn presses(&mut self, keys: &str) {
         self.keyboard.write_all(keys.as_bytes()).unwrap();
     }
 
     /// Sends a signal to the command.
-    pub(crate) fn signal(&self, signal: Signal) {
+    pub fn signal(&self, signal: Signal) {
         let id = i32::try_from(self.child.id().unwrap()).unwrap();
         kill_process(Pid::from_raw(id).unwrap(), signal).unwrap();
     }
 
     /// Changes the size of the terminal.
-    pub(crate) fn resize(&self, columns: u16, rows: u16) {
+    pub fn resize(&self, columns: u16, rows: u16) {
         let size = Winsize {
             ws_row: rows,
             ws_col: columns,
@@ -111,13 +111,13 @@ impl Terminal {
     }
 
     /// Whether the terminal echoes and edits lines, as a shell expects.
-    pub(crate) fn is_cooked(&self) -> bool {
+    pub fn is_cooked(&self) -> bool {
         let modes = tcgetattr(&self.keyboard).unwrap().local_modes;
         modes.contains(LocalModes::ECHO | LocalModes::ICANON)
     }
 
     /// Waits for the end; gives the exit code.
-    pub(crate) async fn ends(&mut self) -> Option<i32> {
+    pub async fn ends(&mut self) -> Option<i32> {
         timeout(DEADLINE, self.child.wait())
             .await
             .expect("the command does not end")

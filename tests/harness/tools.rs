@@ -1,17 +1,19 @@
 //! The programs that tests/tools.sh and tests/nats_server.py bring.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Output};
 
 use tokio::time::timeout;
 
 use super::{DEADLINE, clean_command};
 
-pub(super) const TOOLS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/target/tools");
+pub(super) fn tools() -> PathBuf {
+    crate::in_repository("target/tools")
+}
 
 /// The path of a tool of tests/tools.sh.
-pub(crate) fn tool(name: &str) -> PathBuf {
-    let path = Path::new(TOOLS).join(name);
+pub fn tool(name: &str) -> PathBuf {
+    let path = tools().join(name);
     assert!(
         path.exists(),
         "{name} is missing: run tests/tools.sh {name}"
@@ -21,7 +23,7 @@ pub(crate) fn tool(name: &str) -> PathBuf {
 
 /// Runs a program that must succeed, and returns its standard output. The test's runtime is not
 /// blocked meanwhile, so the timeouts of its other tasks do not run out unobserved.
-pub(crate) async fn output_of(command: Command) -> String {
+pub async fn output_of(command: Command) -> String {
     let mut command = tokio::process::Command::from(command);
     let running = command.kill_on_drop(true).output();
     let Output {
@@ -40,7 +42,7 @@ pub(crate) async fn output_of(command: Command) -> String {
 
 /// Sends a request that needs more than [`super::request`] offers, such as credentials. Returns the
 /// body of a successful response.
-pub(crate) async fn curl(arguments: &[&str]) -> Result<Vec<u8>, String> {
+pub async fn curl(arguments: &[&str]) -> Result<Vec<u8>, String> {
     let mut command = tokio::process::Command::from(clean_command("curl"));
     command
         .args(["--silent", "--show-error", "--fail-with-body", "--globoff"])

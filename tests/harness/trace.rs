@@ -7,19 +7,19 @@ use tempfile::TempDir;
 
 /// One use of strace.
 #[derive(Debug)]
-pub(crate) struct Trace {
+pub struct Trace {
     directory: TempDir,
     words: Vec<String>,
 }
 
 impl Trace {
     /// Records these system calls, such as `write,fdatasync`, with their arguments and the paths of file descriptors.
-    pub(crate) fn of(calls: &str) -> Self {
+    pub fn of(calls: &str) -> Self {
         Self::with(vec![format!("trace={calls}")])
     }
 
     /// Delays these calls or lets them fail: `fdatasync:delay_exit=100000` or `fdatasync:error=EIO:when=3`.
-    pub(crate) fn injecting(rule: &str) -> Self {
+    pub fn injecting(rule: &str) -> Self {
         let calls = rule.split(':').next().unwrap();
         Self::with(vec![format!("trace={calls}"), format!("inject={rule}")])
     }
@@ -48,12 +48,12 @@ impl Trace {
     }
 
     /// The words that come before the command line of the daemon.
-    pub(crate) fn launcher(&self) -> &[String] {
+    pub fn launcher(&self) -> &[String] {
         &self.words
     }
 
     /// The calls so far, in the order in which they ended.
-    pub(crate) fn calls(&self) -> Vec<String> {
+    pub fn calls(&self) -> Vec<String> {
         let path: PathBuf = self.directory.path().join("calls");
         let text = fs::read(path).unwrap_or_default();
         String::from_utf8_lossy(&text)

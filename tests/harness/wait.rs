@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 /// The deadline for what must happen, however slow the machine is.
-pub(crate) const DEADLINE: Duration = Duration::from_secs(240);
+pub const DEADLINE: Duration = Duration::from_secs(240);
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -20,18 +20,18 @@ fn deadline() -> Duration {
 }
 
 /// The result of one poll. `seen` is shown if the test fails.
-pub(crate) fn ensure(condition: bool, seen: impl Into<String>) -> Result<(), String> {
+pub fn ensure(condition: bool, seen: impl Into<String>) -> Result<(), String> {
     if condition { Ok(()) } else { Err(seen.into()) }
 }
 
 /// Calls `check` until it returns `Ok`. At the deadline the test fails with the last error.
 /// The calls become rarer as the wait grows, which leaves the processor to the awaited work.
-pub(crate) async fn eventually<T>(what: &str, check: impl AsyncFnMut() -> Result<T, String>) -> T {
+pub async fn eventually<T>(what: &str, check: impl AsyncFnMut() -> Result<T, String>) -> T {
     poll(POLL_INTERVAL, MAX_POLL_INTERVAL, what, check).await
 }
 
 /// As [`eventually`] without the back-off, for a check that produces load or times a fault.
-pub(crate) async fn eventually_promptly<T>(
+pub async fn eventually_promptly<T>(
     what: &str,
     check: impl AsyncFnMut() -> Result<T, String>,
 ) -> T {
@@ -39,7 +39,7 @@ pub(crate) async fn eventually_promptly<T>(
 }
 
 /// As [`eventually`], with this time between two calls.
-pub(crate) async fn eventually_every<T>(
+pub async fn eventually_every<T>(
     period: Duration,
     what: &str,
     check: impl AsyncFnMut() -> Result<T, String>,
@@ -70,14 +70,14 @@ async fn poll<T>(
 
 /// Checks a promise about time. A busy machine can break it, so only a module named `timing` may
 /// call this: `tests/run.sh full` runs those modules when no other test runs.
-pub(crate) async fn within<T>(limit: Duration, what: &str, work: impl Future<Output = T>) -> T {
+pub async fn within<T>(limit: Duration, what: &str, work: impl Future<Output = T>) -> T {
     let outcome = timeout(limit, work).await;
     outcome.unwrap_or_else(|_| panic!("not within {limit:?}: {what}"))
 }
 
 /// Checks that `check` returns no error before `event` has happened, nor right after it. The event
 /// shows that the daemon has had the opportunity to break the state, however slow the machine is.
-pub(crate) async fn holds_until<T>(
+pub async fn holds_until<T>(
     event: impl Future<Output = T>,
     what: &str,
     mut check: impl AsyncFnMut() -> Result<(), String>,
@@ -105,16 +105,12 @@ pub(crate) async fn holds_until<T>(
 
 /// As [`holds_until`], for a fixed time. Only modules named `timing` and the stress tests may call
 /// this.
-pub(crate) async fn stays(
-    duration: Duration,
-    what: &str,
-    check: impl AsyncFnMut() -> Result<(), String>,
-) {
+pub async fn stays(duration: Duration, what: &str, check: impl AsyncFnMut() -> Result<(), String>) {
     holds_until(sleep(duration), what, check).await;
 }
 
 /// Spaces out a load, a fault or samples. The test must pass however much longer the pause lasts,
 /// and must not assume that anything has happened meanwhile.
-pub(crate) async fn pace(duration: Duration) {
+pub async fn pace(duration: Duration) {
     sleep(duration).await;
 }

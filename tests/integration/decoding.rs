@@ -7,11 +7,10 @@ use std::path::Path;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use jetsink_harness::servers::Postgres;
+use jetsink_harness::{Daemon, Jetsink, Rig, RigPlan, Settings};
 use rustix::process::Signal;
 use serde_json::{Value, json};
-
-use crate::servers::Postgres;
-use crate::support::{Daemon, Jetsink, Rig, RigPlan, Settings};
 
 const GUIDE: &str = include_str!("../../docs/guides/transform.md");
 const VECTORS: &str = include_str!("../decoding/vectors.jsonl");

@@ -4,11 +4,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use async_nats::ConnectOptions;
-use serde_json::json;
-
-use crate::support::{
+use jetsink_harness::{
     Client, Daemon, Jetsink, Rig, Server, ServerPlan, Settings, copy_folder, dlq, sequences,
 };
+use serde_json::json;
 
 fn written(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))

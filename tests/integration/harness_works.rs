@@ -3,11 +3,10 @@
 use std::path::Path;
 use std::time::Duration;
 
-use serde_json::json;
-
-use crate::support::{
+use jetsink_harness::{
     Jetsink, RawClient, Rig, RigPlan, ServerKind, ServerPlan, Tmpfs, Trace, ensure, eventually,
 };
+use serde_json::json;
 
 #[tokio::test]
 async fn a_killed_server_comes_back_on_its_port_with_its_messages() {

@@ -38,10 +38,4 @@ mod poison;
 #[cfg(test)]
 mod security;
 #[cfg(test)]
-#[path = "../support/servers/mod.rs"]
-mod servers;
-#[cfg(test)]
 mod sinks;
-#[cfg(test)]
-#[path = "../support/mod.rs"]
-mod support;

@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 
 use clap::Command;
 use clap::error::ErrorKind;
-use jetsink::cli;
+use jetsink_cli as cli;
 use regex::Regex;
 use serde_json::Value;
 
@@ -22,7 +22,7 @@ const FOREIGN_SETTINGS: [&str; 5] = [
 /// Stands for a value that is filled in at run time.
 const PLACEHOLDER: &str = "VALUE";
 
-static SCHEMA: LazyLock<Value> = LazyLock::new(jetsink::config::schema);
+static SCHEMA: LazyLock<Value> = LazyLock::new(jetsink_config::schema);
 static MESSAGES: LazyLock<Vec<(PathBuf, String)>> = LazyLock::new(messages);
 
 fn source_files(path: &Path) -> Vec<PathBuf> {

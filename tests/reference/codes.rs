@@ -1,8 +1,8 @@
 //! The pages that list codes and metrics have every one, and no other.
 
-use jetsink::base::reason::ReasonCode;
-use jetsink::diagnostics::{NotReady, Warning};
-use jetsink::telemetry::{Health, Label, Metrics, PublishFailure, PullStatus};
+use jetsink_base::reason::ReasonCode;
+use jetsink_diagnostics::{NotReady, Warning};
+use jetsink_telemetry::{Health, Label, Metrics, PublishFailure, PullStatus};
 
 use crate::read_page;
 

@@ -1,10 +1,10 @@
 //! The dead letters in docs/reference/formats.md are what jetsink writes.
 
 use bytes::Bytes;
-use jetsink::base::clock::Timestamp;
-use jetsink::base::reason::{ErrorType, ReasonCode, Stage};
-use jetsink::dead_letter::{Format, Letter, Part, RecordSettings, SizeBudget, render};
-use jetsink::message::envelope::{Body, Envelope, Headers, Metadata, SharedMetadata, SourceNames};
+use jetsink_base::clock::Timestamp;
+use jetsink_base::reason::{ErrorType, ReasonCode, Stage};
+use jetsink_dead_letter::{Format, Letter, Part, RecordSettings, SizeBudget, render};
+use jetsink_message::envelope::{Body, Envelope, Headers, Metadata, SharedMetadata, SourceNames};
 use serde_json::Value;
 
 use crate::read_page;
@@ -31,7 +31,7 @@ fn example(format: Format) -> Part {
             ..Metadata::default()
         }),
     };
-    let rejection = jetsink::testing::builders::rejection(
+    let rejection = jetsink_doubles::builders::rejection(
         Stage::Size,
         ReasonCode::PayloadTooLarge,
         ErrorType::SizePolicyViolation,

@@ -1,6 +1,6 @@
 //! Renders docs/reference/findings.md from the doc comments of the finding codes.
 
-use jetsink::diagnostics::Code;
+use jetsink_diagnostics::Code;
 use regex::Regex;
 
 use crate::links::with_links;

@@ -1,8 +1,7 @@
 //! Reads the output of `--help`.
 
+use jetsink_harness::Jetsink;
 use regex::Regex;
-
-use crate::support::Jetsink;
 
 /// The explanation of a flag is indented this far.
 const EXPLANATION_INDENT: &str = "          ";

@@ -39,10 +39,6 @@ mod page;
 mod refused;
 #[cfg(test)]
 mod sink_validation;
-#[cfg(test)]
-#[path = "../support/mod.rs"]
-#[expect(dead_code, unused_imports, reason = "other targets use more")]
-mod support;
 
 /// Reads a page when the test runs, so that an edit of the page recompiles nothing.
 #[cfg(test)]
@@ -55,7 +51,7 @@ mod tests {
     use std::path::Path;
     use std::{env, fs};
 
-    use jetsink::config::{self, Environment};
+    use jetsink_config::{self as config, Environment};
     use serde_json::json;
 
     use crate::keys::Configuration;

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use jetsink::config::{self, Environment};
+use jetsink_config::{self as config, Environment};
 
 use crate::keys::{Configuration, Key, Kind};
 use crate::refused::REFUSED;

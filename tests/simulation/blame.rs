@@ -5,15 +5,15 @@ use std::collections::HashSet;
 use std::ops::Range;
 use std::time::Duration;
 
-use jetsink::delivery::{Guarantee, Order};
-use jetsink::disposition::{Backoff, Rng};
-use jetsink::message::envelope::Identity;
-use jetsink::runner::{DeliverySettings, TemporaryFailureAction};
-use jetsink::testing::model_stream::DurableConfig;
-use jetsink::testing::{Conduct, RecordFault};
+use jetsink_base::backoff::{Backoff, Rng};
+use jetsink_delivery::{Guarantee, Order};
+use jetsink_doubles::{Conduct, RecordFault};
+use jetsink_message::envelope::Identity;
+use jetsink_runner::{DeliverySettings, TemporaryFailureAction};
 use tokio::time::Instant;
 
 use crate::invariants::{Expectations, no_good_dead_letter, stored_in_time, trace};
+use crate::model_stream::DurableConfig;
 use crate::workload::{Failure, pick, size};
 use crate::world::{Setup, World};
 

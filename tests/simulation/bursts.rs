@@ -3,15 +3,16 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use jetsink::delivery::Order;
-use jetsink::disposition::{GiveUpAfter, Rng};
-use jetsink::message::envelope::Identity;
-use jetsink::runner::DeliverySettings;
-use jetsink::testing::model_stream::DurableConfig;
-use jetsink::testing::{RecordFault, Step};
+use jetsink_base::backoff::Rng;
+use jetsink_delivery::Order;
+use jetsink_disposition::GiveUpAfter;
+use jetsink_doubles::{RecordFault, Step};
+use jetsink_message::envelope::Identity;
+use jetsink_runner::DeliverySettings;
 use tokio::time::Instant;
 
 use crate::invariants::{Expectations, no_good_dead_letter};
+use crate::model_stream::DurableConfig;
 use crate::workload::{Failure, pick, size};
 use crate::world::{Setup, World};
 

@@ -4,13 +4,14 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use jetsink::delivery::{Guarantee, Order};
-use jetsink::disposition::{GiveUpAfter, Rng};
-use jetsink::runner::DeliverySettings;
-use jetsink::testing::DestinationFault;
-use jetsink::testing::model_stream::DurableConfig;
+use jetsink_base::backoff::Rng;
+use jetsink_delivery::{Guarantee, Order};
+use jetsink_disposition::GiveUpAfter;
+use jetsink_doubles::DestinationFault;
+use jetsink_runner::DeliverySettings;
 
 use crate::invariants::{Expectations, no_good_dead_letter, stored_in_time, trace};
+use crate::model_stream::DurableConfig;
 use crate::workload::{Failure, pick};
 use crate::world::{Setup, World};
 
@@ -173,7 +174,7 @@ impl Case {
     fn verdict(
         &self,
         world: &World,
-        of_failing: HashSet<jetsink::message::envelope::Identity>,
+        of_failing: HashSet<jetsink_message::envelope::Identity>,
         bound: Duration,
     ) -> Result<u64, Failure> {
         let entries = world.journal().entries();

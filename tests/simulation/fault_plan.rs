@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use jetsink_base::backoff::Rng;
+use jetsink_doubles::Conduct;
+
 use super::model_stream::{DeadLetterConduct, Network};
-use super::scripted_sink::Conduct;
-use crate::base::backoff::Rng;
 
 /// One fault, or its end.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Disturbance {
+pub(crate) enum Disturbance {
     /// The sink behaves like this from now on.
     Sink(Conduct),
     /// The dead-letter stream behaves like this from now on.
@@ -43,24 +44,24 @@ pub enum Disturbance {
 
 /// A disturbance and its time.
 #[derive(Clone, Debug, PartialEq)]
-pub struct PlannedFault {
+pub(crate) struct PlannedFault {
     /// Since the start of the run.
-    pub at: Duration,
+    pub(crate) at: Duration,
     /// What happens then.
-    pub disturbance: Disturbance,
+    pub(crate) disturbance: Disturbance,
 }
 
 /// Everything that goes wrong in one run, in order of time.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct FaultPlan {
+pub(crate) struct FaultPlan {
     /// The disturbances.
-    pub faults: Vec<PlannedFault>,
+    pub(crate) faults: Vec<PlannedFault>,
 }
 
 impl FaultPlan {
     /// Makes `count` random faults, all before `horizon`. The caller must end the lasting faults at `horizon`.
     #[must_use]
-    pub fn seeded(rng: &mut Rng, horizon: Duration, count: u64) -> Self {
+    pub(crate) fn seeded(rng: &mut Rng, horizon: Duration, count: u64) -> Self {
         let mut faults: Vec<_> = (0..count)
             .map(|_| PlannedFault {
                 at: horizon.mul_f64(rng.fraction()),
@@ -72,7 +73,7 @@ impl FaultPlan {
     }
 
     /// Adds up to three faults after which the server goes backwards, all before `horizon`.
-    pub fn add_rewinds(&mut self, rng: &mut Rng, horizon: Duration) {
+    pub(crate) fn add_rewinds(&mut self, rng: &mut Rng, horizon: Duration) {
         for _ in 0..=rng.below(3) {
             let disturbance = if rng.below(3) == 0 {
                 Disturbance::LoseWrites(1 + rng.below(40))

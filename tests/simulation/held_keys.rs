@@ -5,14 +5,14 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use jetsink::delivery::{Guarantee, Order};
-use jetsink::disposition::{Backoff, Rng};
-use jetsink::message::envelope::Identity;
-use jetsink::runner::DeliverySettings;
-use jetsink::testing::model_stream::{DeadLetterConduct, DurableConfig};
-use jetsink::testing::{Entry, RecordFault, Step};
+use jetsink_base::backoff::{Backoff, Rng};
+use jetsink_delivery::{Guarantee, Order};
+use jetsink_doubles::{Entry, RecordFault, Step};
+use jetsink_message::envelope::Identity;
+use jetsink_runner::DeliverySettings;
 
 use crate::invariants::{Violation, keys_wait_for_letters, order_is_kept, trace};
+use crate::model_stream::{DeadLetterConduct, DurableConfig};
 use crate::workload::{Failure, pick, size};
 use crate::world::{Setup, Treatment, World};
 

@@ -31,10 +31,10 @@ use std::fmt;
 use std::hash::Hash;
 use std::time::Duration;
 
-use jetsink::base::reason::ReasonCode;
-use jetsink::delivery::SettlementKind;
-use jetsink::message::envelope::Identity;
-use jetsink::testing::{Entry, Step};
+use jetsink_base::reason::ReasonCode;
+use jetsink_delivery::SettlementKind;
+use jetsink_doubles::{Entry, Step};
+use jetsink_message::envelope::Identity;
 
 /// What may happen in a run.
 #[derive(Clone, Debug, Default)]
@@ -535,8 +535,8 @@ pub(crate) fn trace(entries: &[Entry], violations: &[Violation]) -> String {
 
 mod tests {
     use bytes::Bytes;
-    use jetsink::base::clock::Timestamp;
-    use jetsink::message::envelope::Incarnation;
+    use jetsink_base::clock::Timestamp;
+    use jetsink_message::envelope::Incarnation;
 
     use super::*;
 

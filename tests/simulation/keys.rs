@@ -4,10 +4,10 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use jetsink::delivery::{Guarantee, Order};
-use jetsink::disposition::{Backoff, Rng};
-use jetsink::runner::DeliverySettings;
-use jetsink::testing::{Conduct, RecordFault};
+use jetsink_base::backoff::{Backoff, Rng};
+use jetsink_delivery::{Guarantee, Order};
+use jetsink_doubles::{Conduct, RecordFault};
+use jetsink_runner::DeliverySettings;
 
 use crate::invariants::{Expectations, key_order_is_kept, no_good_dead_letter, trace};
 use crate::workload::{Failure, pick, size};

@@ -16,11 +16,15 @@ mod bursts;
 #[cfg(test)]
 mod destinations;
 #[cfg(test)]
+mod fault_plan;
+#[cfg(test)]
 mod held_keys;
 #[cfg(test)]
 mod invariants;
 #[cfg(test)]
 mod keys;
+#[cfg(test)]
+mod model_stream;
 #[cfg(test)]
 mod process;
 #[cfg(test)]
@@ -28,6 +32,8 @@ mod process;
 mod real_server;
 #[cfg(test)]
 mod scenarios;
+#[cfg(test)]
+mod simulated_http;
 #[cfg(test)]
 mod workload;
 #[cfg(test)]

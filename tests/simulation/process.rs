@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use jetsink::delivery::{BoxFuture, Sink, SinkProfile, Turn, WriteBatch, WriteReport};
-use jetsink::disposition::Fault;
-use jetsink::testing::ScriptedSink;
-use jetsink::testing::model_stream::ModelConnection;
+use jetsink_delivery::{BoxFuture, Sink, SinkProfile, Turn, WriteBatch, WriteReport};
+use jetsink_disposition::Fault;
+use jetsink_doubles::ScriptedSink;
 use tokio::time::sleep;
+
+use crate::model_stream::ModelConnection;
 
 /// How long a write runs before it crashes. More messages can arrive meanwhile.
 const TIME_TO_CRASH: Duration = Duration::from_millis(300);

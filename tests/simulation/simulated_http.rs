@@ -5,25 +5,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-
-use super::{Call, Grouping, Writer, write};
-use crate::delivery::{BoxFuture, Guarantee, Sink, SinkProfile, Turn, WriteBatch, WriteReport};
-use crate::disposition::{Destination, Fault, Refusal};
-use crate::message::envelope::Envelope;
-use crate::message::record::Record;
+use jetsink_delivery::{BoxFuture, Guarantee, Sink, SinkProfile, Turn, WriteBatch, WriteReport};
+use jetsink_disposition::{Destination, Fault, Refusal};
+use jetsink_message::envelope::Envelope;
+use jetsink_message::record::Record;
+use jetsink_sinks_kit::driver::{Call, Grouping, Writer, write};
 
 /// The most requests in flight.
 const CONCURRENCY: usize = 64;
 const GATEWAY_LATENCY: Duration = Duration::from_millis(10);
 
 /// Makes the request for a message.
-pub type Endpoint = dyn Fn(Envelope) -> BoxFuture<'static, Result<(), Fault>> + Send + Sync;
+pub(crate) type Endpoint = dyn Fn(Envelope) -> BoxFuture<'static, Result<(), Fault>> + Send + Sync;
 
 /// Accepts or fails the request for a batch as a whole, before the endpoint gets its messages.
-pub type Gateway = dyn Fn(&[&Record]) -> Result<(), Fault> + Send + Sync;
+pub(crate) type Gateway = dyn Fn(&[&Record]) -> Result<(), Fault> + Send + Sync;
 
 /// A sink whose requests are calls of an [`Endpoint`] function.
-pub struct SimulatedHttp {
+pub(crate) struct SimulatedHttp {
     endpoint: Arc<Endpoint>,
     /// `None`: each message is a request.
     gateway: Option<Arc<Gateway>>,
@@ -34,7 +33,7 @@ pub struct SimulatedHttp {
 impl SimulatedHttp {
     /// Sends each message in a request of its own. The subject of a message is its destination.
     #[must_use]
-    pub fn per_message(endpoint: Arc<Endpoint>) -> Self {
+    pub(crate) fn per_message(endpoint: Arc<Endpoint>) -> Self {
         Self {
             endpoint,
             gateway: None,
@@ -45,7 +44,7 @@ impl SimulatedHttp {
 
     /// Sends the messages of all subjects to a single destination.
     #[must_use]
-    pub fn with_one_url(self, has_one_url: bool) -> Self {
+    pub(crate) fn with_one_url(self, has_one_url: bool) -> Self {
         Self {
             has_one_url,
             ..self
@@ -54,7 +53,7 @@ impl SimulatedHttp {
 
     /// Sends the messages of each subject in one request.
     #[must_use]
-    pub fn with_batches(self, is_batched_by_url: bool) -> Self {
+    pub(crate) fn with_batches(self, is_batched_by_url: bool) -> Self {
         Self {
             is_batched_by_url,
             ..self
@@ -63,7 +62,7 @@ impl SimulatedHttp {
 
     /// Sends each batch in one request, to a single destination.
     #[must_use]
-    pub fn per_batch(gateway: Arc<Gateway>, endpoint: Arc<Endpoint>) -> Self {
+    pub(crate) fn per_batch(gateway: Arc<Gateway>, endpoint: Arc<Endpoint>) -> Self {
         Self {
             endpoint,
             gateway: Some(gateway),

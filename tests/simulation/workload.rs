@@ -5,18 +5,19 @@ use std::fmt;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 
-use jetsink::base::reason::ReasonCode;
-use jetsink::delivery::{BacklogStrategy, Guarantee, Order};
-use jetsink::disposition::{Backoff, Rng};
-use jetsink::message::envelope::Identity;
-use jetsink::runner::{AckConfirmation, DeliverySettings, TemporaryFailureAction};
-use jetsink::testing::model_stream::{
-    DeadLetterConduct, DurableConfig, Network, Retention, Snapshot, StreamConfig,
-};
-use jetsink::testing::{Conduct, Disturbance, Entry, FaultPlan, PlannedFault, RecordFault};
+use jetsink_base::backoff::{Backoff, Rng};
+use jetsink_base::reason::ReasonCode;
+use jetsink_delivery::{BacklogStrategy, Guarantee, Order};
+use jetsink_doubles::{Conduct, Entry, RecordFault};
+use jetsink_message::envelope::Identity;
+use jetsink_runner::{AckConfirmation, DeliverySettings, TemporaryFailureAction};
 use tokio::time::{Instant, sleep_until};
 
+use crate::fault_plan::{Disturbance, FaultPlan, PlannedFault};
 use crate::invariants::{Expectations, order_is_kept, trace};
+use crate::model_stream::{
+    DeadLetterConduct, DurableConfig, Network, Retention, Snapshot, StreamConfig,
+};
 use crate::world::{GROWN_BYTES, Setup, Treatment, World};
 
 /// Everything that a seed decides.
@@ -152,7 +153,7 @@ impl Case {
         if self.setup.allows_quiet {
             let all_are_quiet = |world: &World| {
                 let mut daemons = world.daemons.iter().flatten();
-                daemons.all(|daemon| jetsink::testing::is_quiet(&daemon.health))
+                daemons.all(|daemon| daemon.health.activity().is_quiet())
             };
             let deadline = Instant::now() + Duration::from_secs(600);
             while !all_are_quiet(&run.world) {

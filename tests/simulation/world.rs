@@ -8,25 +8,25 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
-use jetsink::delivery::{BacklogStrategy, ConsumerFacts, Effect, Gate, Guarantee, Judgement};
-use jetsink::diagnostics::NotReady;
-use jetsink::disposition::{Death, LeftBehind};
-use jetsink::message::envelope::{Headers, Identity};
-use jetsink::message::record::Content;
-use jetsink::message::record::Record;
-use jetsink::runner::{Binding, DeliverySettings, Durable, Ended, Ports, RunError, Runner};
-use jetsink::sinks::kit::{Endpoint, Gateway, SimulatedHttp};
-use jetsink::telemetry::{Health, Metrics};
-use jetsink::testing::builders::HeaderGate;
-use jetsink::testing::model_stream::{DurableConfig, ModelConnection, ModelServer, StreamConfig};
-use jetsink::testing::{self, Journal, ScriptedSink, Step, Warehouse};
+use jetsink_base::activity::{QUIET_POLL_INTERVAL, QuietPace};
+use jetsink_delivery::{BacklogStrategy, ConsumerFacts, Effect, Gate, Guarantee, Judgement};
+use jetsink_diagnostics::NotReady;
+use jetsink_disposition::{Death, LeftBehind};
+use jetsink_doubles::builders::HeaderGate;
+use jetsink_doubles::{Journal, ScriptedSink, Step, Warehouse};
+use jetsink_message::envelope::{Headers, Identity};
+use jetsink_message::record::{Content, Record};
+use jetsink_runner::{Binding, DeliverySettings, Durable, Ended, Ports, RunError, Runner};
+use jetsink_telemetry::{Health, Metrics};
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use crate::invariants::{self, Expectations, Violation};
+use crate::model_stream::{DurableConfig, ModelConnection, ModelServer, StreamConfig};
 use crate::process::Process;
+use crate::simulated_http::{Endpoint, Gateway, SimulatedHttp};
 
 /// The settings of a world.
 #[derive(Clone, Debug)]
@@ -90,8 +90,10 @@ impl Gate for DeadlyGate {
         if record.headers.get(SKIP_HEADER).is_some() {
             judgement.effect = Effect::Skipped;
         } else if record.headers.get(GROW_HEADER).is_some() {
-            let mut content = Content::default();
-            content.payload = Some(Bytes::from_static(&[b'1'; GROWN_BYTES]));
+            let content = Content {
+                payload: Some(Bytes::from_static(&[b'1'; GROWN_BYTES])),
+                ..Content::default()
+            };
             judgement.effect = Effect::Changed(Box::new(content));
         }
         judgement
@@ -150,7 +152,7 @@ impl Life {
             };
             self.connection.renew();
             let binding = binding(&self.setup, &self.connection, facts, None);
-            testing::bind(&mut runner, binding, self.setup.delivery.batch_bytes);
+            runner.bind(binding, self.setup.delivery.batch_bytes, None);
         }
     }
 
@@ -365,7 +367,10 @@ impl World {
         let (health, metrics) = (Health::new(), Arc::new(Metrics::new().expect("metrics")));
         health.clear(NotReady::Starting);
         if self.setup.allows_quiet {
-            jetsink::testing::allow_quiet(&health);
+            health.activity().allow_quiet(QuietPace {
+                poll: QUIET_POLL_INTERVAL,
+                probe: QUIET_POLL_INTERVAL,
+            });
         }
         self.all_metrics
             .push((connection.id().0, Arc::clone(&metrics)));
@@ -376,7 +381,7 @@ impl World {
             self.setup.seed.wrapping_add(self.starts),
         );
         if let Some(last) = self.last_message {
-            jetsink::testing::end_after(&mut runner, last);
+            runner.end_after(last);
         }
         let stop = CancellationToken::new();
         let in_hand_limit = self.in_hand_limit();
@@ -385,7 +390,7 @@ impl World {
             in_hand_limit,
         });
         let binding = binding(&self.setup, &connection, facts, left_behind);
-        testing::bind(&mut runner, binding, self.setup.delivery.batch_bytes);
+        runner.bind(binding, self.setup.delivery.batch_bytes, None);
         let life = Life {
             setup: self.setup.clone(),
             server: self.server.clone(),

@@ -3,9 +3,10 @@
 use std::fs;
 use std::path::Path;
 
+use jetsink_harness::copy_folder;
+
 use crate::program::Program;
 use crate::release::Release;
-use crate::support::copy_folder;
 
 #[tokio::test]
 async fn every_example_is_valid() {

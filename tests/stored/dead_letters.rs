@@ -1,10 +1,10 @@
 //! The dead letters of a release, on their stream and in an export file. Today's jetsink restores each original from them.
 
+use jetsink_harness::{Rig, Settings};
 use serde_json::json;
 
 use crate::program::{Program, empty_server, restored_server, save_server};
 use crate::release::Release;
-use crate::support::{Rig, Settings};
 
 const SERVER: &str = "dead-letters/server";
 const EXPORT: &str = "dead-letters/export.jsonl";

@@ -3,12 +3,12 @@
 
 use std::fs;
 
+use jetsink_harness::audit::counts;
+use jetsink_harness::{Rig, Settings, copy_folder};
 use serde_json::{Value, json};
 
 use crate::program::{Program, empty_server, restored_server, save_server};
 use crate::release::Release;
-use crate::support::audit::counts;
-use crate::support::{Rig, Settings, copy_folder};
 
 const SERVER: &str = "discards/server";
 const ARCHIVE: &str = "discards/archive";

@@ -3,13 +3,13 @@
 
 use std::fs;
 
+use jetsink_harness::servers::{Bucket, IcebergReader};
+use jetsink_harness::{Settings, copy_folder};
 use serde_json::{Value, json};
 
 use crate::program::Program;
 use crate::release::Release;
-use crate::servers::{Bucket, IcebergReader};
 use crate::stored::{ALL, deliver, deliver_again};
-use crate::support::{Settings, copy_folder};
 
 const CATALOG: &str = "stored/iceberg/catalog";
 const WAREHOUSE: &str = "stored/iceberg/lake";

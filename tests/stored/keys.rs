@@ -3,11 +3,11 @@
 
 use std::path::Path;
 
+use jetsink_harness::servers::SearchServer;
+use jetsink_harness::{DEADLINE, Settings, request};
 use serde_json::json;
 
 use crate::program::{Program, empty_server};
-use crate::servers::SearchServer;
-use crate::support::{DEADLINE, Settings, request};
 
 const BODY: &str = r#"{"id":7,"price":119.90,"tags":{"room":"a","host":"b"},"at":"2026-06-01T01:00:00+02:00","mail":"Ada@example.com","uuid":"A0EEBC99-9C0B-4EF8-BB6D-6BB9BD380A11"}"#;
 

@@ -24,12 +24,4 @@ mod release;
 #[cfg(test)]
 mod restored;
 #[cfg(test)]
-#[path = "../support/servers/mod.rs"]
-#[expect(dead_code, unused_imports, reason = "other targets use more")]
-mod servers;
-#[cfg(test)]
 mod stored;
-#[cfg(test)]
-#[path = "../support/mod.rs"]
-#[expect(dead_code, unused_imports, reason = "other targets use more")]
-mod support;

@@ -4,13 +4,13 @@
 
 use std::collections::BTreeSet;
 
+use jetsink_harness::{
+    DEADLINE, Rig, Settings, ensure, eventually, free_port, request, whole_records,
+};
 use serde_json::{Value, json};
 
 use crate::program::{Program, empty_server};
 use crate::release::Release;
-use crate::support::{
-    DEADLINE, Rig, Settings, ensure, eventually, free_port, request, whole_records,
-};
 
 /// Statements about a program, one for each line of the fixture.
 type Facts = BTreeSet<String>;

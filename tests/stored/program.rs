@@ -5,14 +5,13 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use async_nats::ConnectOptions;
+use jetsink_harness::{
+    Client, CommandOutput, DEADLINE, Jetsink, Rig, Server, ServerPlan, Settings, copy_folder,
+};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use tokio::process::Child;
 use tokio::time::timeout;
-
-use crate::support::{
-    Client, CommandOutput, DEADLINE, Jetsink, Rig, Server, ServerPlan, Settings, copy_folder,
-};
 
 #[derive(Debug)]
 pub(crate) struct Program {

@@ -17,10 +17,10 @@ rm -rf "$source"
 mkdir -p "$source"
 git archive "$commit" | tar -x -C "$source"
 if [ -z "${RELEASE_BINARY:-}" ]; then
-    (cd "$source" && cargo build --locked --features iceberg,kafka --target-dir "$builds")
+    (cd "$source" && cargo build --locked --package jetsink --features iceberg,kafka --target-dir "$builds")
     export RELEASE_BINARY=$builds/debug/jetsink
 fi
 
 tests/tools.sh
 RELEASE_NAME=$name RELEASE_SOURCE=$source \
-    cargo test --features _full-tests --test stored -- --ignored --exact release::record
+    cargo test --workspace --features _full-tests --test stored -- --ignored --exact release::record

@@ -1,10 +1,10 @@
 //! The archives of each release can be restored.
 
+use jetsink_harness::copy_folder;
 use serde_json::json;
 
 use crate::program::{Program, empty_server};
 use crate::release::Release;
-use crate::support::copy_folder;
 
 const ARCHIVES: [&str; 5] = [
     "records",

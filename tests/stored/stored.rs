@@ -4,12 +4,12 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use jetsink_harness::servers::{Bucket, Clickhouse, Postgres};
+use jetsink_harness::{Rig, Settings, copy_folder, sequences, whole_records};
 use serde_json::{Value, json};
 
 use crate::program::{Program, empty_server, restored_server, save_server};
 use crate::release::Release;
-use crate::servers::{Bucket, Clickhouse, Postgres};
-use crate::support::{Rig, Settings, copy_folder, sequences, whole_records};
 
 const SERVER: &str = "stored/server";
 /// The messages that a release stores.

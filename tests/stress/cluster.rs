@@ -4,14 +4,15 @@ use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use jetsink_harness::{
+    Client, Cluster, Daemon, Proxy, RigPlan, Settings, ensure, eventually, stays,
+};
 use serde_json::Value;
 use tempfile::TempDir;
 use tokio::time::Instant;
 
 use crate::in_flight::InFlight;
-use crate::nodes::Cluster;
 use crate::outcome;
-use crate::support::{Client, Daemon, Proxy, RigPlan, Settings, ensure, eventually, stays};
 use crate::traffic::Traffic;
 
 /// Longer than three missed pings.

@@ -4,15 +4,15 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use jetsink::disposition::Rng;
+use jetsink_base::backoff::Rng;
+use jetsink_harness::{
+    Daemon, Proxy, RawClient, Rig, RigPlan, Settings, Tmpfs, ensure, eventually, stays,
+};
 use rustix::process::Signal;
 use serde_json::Value;
 use tokio::time::Instant;
 
 use crate::outcome;
-use crate::support::{
-    Daemon, Proxy, RawClient, Rig, RigPlan, Settings, Tmpfs, ensure, eventually, stays,
-};
 use crate::traffic::Traffic;
 
 /// A header block that async-nats cannot read.

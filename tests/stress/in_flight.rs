@@ -5,11 +5,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use async_nats::ConnectOptions;
+use jetsink_harness::Client;
 use serde_json::Value;
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, timeout};
-
-use crate::support::Client;
 
 /// Much shorter than the ack wait: messages that a fault leaves unsettled stay outstanding for at least an ack wait.
 const LOOK_EVERY: Duration = Duration::from_millis(20);

@@ -9,8 +9,6 @@ mod faults;
 #[cfg(test)]
 mod in_flight;
 #[cfg(test)]
-mod nodes;
-#[cfg(test)]
 mod outage;
 #[cfg(test)]
 mod outcome;
@@ -22,9 +20,5 @@ mod pinned;
 mod recovery;
 #[cfg(test)]
 mod soak;
-#[cfg(test)]
-#[path = "../support/mod.rs"]
-#[expect(dead_code, unused_imports, reason = "other targets use more")]
-mod support;
 #[cfg(test)]
 mod traffic;

@@ -4,15 +4,15 @@
 
 use std::time::Duration;
 
+use jetsink_harness::{
+    Client, Daemon, Rig, RigPlan, ensure, eventually, number_from_env, oversized, sequences, small,
+    stays,
+};
 use serde_json::Value;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
 
 use crate::outcome;
-use crate::support::{
-    Client, Daemon, Rig, RigPlan, ensure, eventually, number_from_env, oversized, sequences, small,
-    stays,
-};
 
 /// The length when it runs among the other tests.
 const USUAL_SECONDS: u64 = 15;

@@ -8,9 +8,9 @@ use std::path::Path;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::StreamExt as _;
+use jetsink_harness::{Client, Record, sequences, whole_records};
 use serde_json::{Value, json};
 
-use crate::support::{Client, Record, sequences, whole_records};
 use crate::traffic::Ledger;
 
 /// Requests under way at once.

@@ -6,11 +6,10 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
+use jetsink_harness::{Cluster, Daemon, Endpoint, Settings, ensure, eventually, number_from_env};
 use serde_json::json;
 
 use crate::in_flight::InFlight;
-use crate::nodes::Cluster;
-use crate::support::{Daemon, Endpoint, Settings, ensure, eventually, number_from_env};
 
 /// Four batches of 100, and a quarter of that for parked messages.
 const MEMORY: usize = 500;

@@ -4,11 +4,11 @@
 use std::path::Path;
 use std::time::Duration;
 
+use jetsink_harness::{Daemon, ensure, eventually, eventually_promptly, stays};
 use tokio::time::Instant;
 
 use crate::cluster::Setup;
 use crate::outcome;
-use crate::support::{Daemon, ensure, eventually, eventually_promptly, stays};
 
 /// The shortest outage. A leader needs ten seconds or more to notice the loss of its followers.
 const OUTAGE: Duration = Duration::from_secs(14);

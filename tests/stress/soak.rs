@@ -4,11 +4,11 @@
 
 use std::time::Duration;
 
-use jetsink::disposition::Rng;
+use jetsink_base::backoff::Rng;
+use jetsink_harness::number_from_env;
 use tokio::time::Instant;
 
 use crate::faults::Scene;
-use crate::support::number_from_env;
 
 /// The length when it runs among the other tests.
 const USUAL_SECONDS: u64 = 40;

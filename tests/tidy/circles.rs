@@ -87,7 +87,7 @@ fn find_circle(graph: &Graph) -> Option<String> {
 fn the_runner_has_no_import_circle() {
     let graph = import_graph("src/runner");
     assert_eq!(find_circle(&graph), None, "among files");
-    assert_eq!(find_circle(&merged(&graph, 2)), None, "among parts");
+    assert_eq!(find_circle(&merged(&graph, 1)), None, "among parts");
 }
 
 fn path(text: &str) -> Module {
@@ -98,9 +98,9 @@ fn path(text: &str) -> Module {
 fn imports_are_found_in_each_form() {
     let graph = import_graph("src/runner");
     for (importer, imported) in [
-        ("runner::retry", "runner::retry::hold"),
-        ("runner::retry::hold", "runner::retry::circuit"),
-        ("runner::retry::hold", "runner::context"),
+        ("retry", "retry::hold"),
+        ("retry::hold", "retry::circuit"),
+        ("retry::hold", "context"),
     ] {
         assert!(
             graph[&path(importer)].contains(&path(imported)),

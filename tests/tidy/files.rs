@@ -4,7 +4,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 pub(crate) fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
+    let tidy = Path::new(env!("CARGO_MANIFEST_DIR"));
+    tidy.ancestors().nth(2).unwrap()
 }
 
 /// Every file below a folder of the repository, by its path from the root.

@@ -1,5 +1,4 @@
 //! Operations work without a terminal, and the command line has one set of flags for connecting.
-//! `imports.rs` keeps `cli` out of the operations and the console.
 
 use crate::files::{fail_with, rust_files};
 use crate::source::code;

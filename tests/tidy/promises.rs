@@ -6,14 +6,12 @@ use crate::files::{fail_with, files, rust_files, text};
 use crate::source::code;
 
 #[test]
-fn only_the_pull_loop_and_the_test_model_make_deliveries() {
-    let made_for_tests = ["src/testing"];
+fn only_the_pull_loop_makes_deliveries() {
     let allowed = |path: &Path| {
         // `replay.rs` makes deliveries of stored messages. They cannot settle anything.
         ["src/nats/pulls/arrivals.rs", "src/nats/streams/replay.rs"]
             .iter()
             .any(|file| path == Path::new(file))
-            || made_for_tests.iter().any(|folder| path.starts_with(folder))
     };
     let makers = rust_files("src")
         .into_iter()
@@ -23,7 +21,7 @@ fn only_the_pull_loop_and_the_test_model_make_deliveries() {
         .map(|path| path.display().to_string());
     fail_with(
         &broken.collect::<Vec<_>>(),
-        "a delivery made outside nats/pulls/, nats/streams/replay.rs and testing/",
+        "a delivery made outside nats/pulls/ and nats/streams/replay.rs",
     );
     let makers = rust_files("src").into_iter();
     let makers = makers.filter(|path| code(path).contains("Received::doomed("));
@@ -63,9 +61,7 @@ fn every_metric_is_written() {
     let fields = fields
         .filter_map(|line| line.split(':').next())
         .map(|name| format!(".{}", name.trim()));
-    let sources = rust_files("src")
-        .into_iter()
-        .filter(|path| !path.starts_with("src/testing"));
+    let sources = rust_files("src").into_iter();
     let code = sources.map(|path| code(&path)).collect::<String>();
     // A counter that is cloned is written by whoever has the clone.
     let writes = [
@@ -94,6 +90,12 @@ fn tests_neither_sleep_nor_hide() {
         concat!("time::sl", "eep("),
     ];
     let mut broken = Vec::new();
+    // These models sleep to simulate a delay.
+    let on_paused_clock = [
+        "tests/doubles",
+        "tests/simulation/model_stream",
+        "tests/simulation/simulated_http.rs",
+    ];
     // The ignored function of this file is no test: it records a release.
     let recorder = Path::new("tests/stored/release.rs");
     for path in rust_files("tests")
@@ -102,7 +104,8 @@ fn tests_neither_sleep_nor_hide() {
         .filter(|path| path != recorder)
     {
         let text = text(&path);
-        let banned = if path.starts_with("src") {
+        let has_paused_clock = on_paused_clock.iter().any(|place| path.starts_with(place));
+        let banned = if path.starts_with("src") || has_paused_clock {
             &banned[..1]
         } else {
             &banned[..]

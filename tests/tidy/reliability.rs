@@ -7,7 +7,7 @@ use regex::Regex;
 use crate::files::{fail_with, rust_files, text};
 use crate::source::without_comments;
 
-const HARNESS: &str = "tests/support";
+const HARNESS: &str = "tests/harness";
 
 /// The tests that use real servers and the real clock, without their harness.
 fn tests_with_servers() -> impl Iterator<Item = PathBuf> {
@@ -82,19 +82,6 @@ fn the_harness_does_not_block_its_runtime_on_a_program() {
 }
 
 #[test]
-fn only_the_builder_locates_jetsink() {
-    let builder = Path::new(HARNESS).join("command.rs");
-    forbid(
-        "CARGO_BIN_[E]XE",
-        rust_files("tests")
-            .into_iter()
-            .filter(|path| *path != builder),
-        text,
-        "jetsink would inherit the developer's variables; use `Jetsink`",
-    );
-}
-
-#[test]
 fn an_edit_of_a_page_does_not_recompile_the_crate() {
     forbid(
         r#"include_str!\(\s*"[./]*docs"#,
@@ -111,5 +98,15 @@ fn property_tests_have_a_seed() {
         seed,
         proptest::test_runner::RngSeed::Random,
         "see .cargo/config.toml"
+    );
+}
+
+#[test]
+fn only_the_builder_locates_jetsink() {
+    forbid(
+        "CARGO_BIN_[E]XE",
+        rust_files("tests").into_iter(),
+        text,
+        "jetsink would inherit the developer's variables; use `Jetsink`",
     );
 }

@@ -15,7 +15,7 @@ fn the_top_level_stays_as_it_is() {
         "LICENSE",
         "target",
     ];
-    let entries = std::fs::read_dir(env!("CARGO_MANIFEST_DIR")).unwrap();
+    let entries = std::fs::read_dir(crate::files::root()).unwrap();
     let names = entries.map(|entry| entry.unwrap().file_name().to_str().unwrap().to_owned());
     let strangers: Vec<_> = names
         .filter(|name| !name.starts_with('.') && !known.contains(&&**name))

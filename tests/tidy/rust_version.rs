@@ -7,7 +7,11 @@ const RUST_FOR_ICEBERG: &str = "1.95";
 fn cargo(arguments: &str) -> String {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = std::process::Command::new(cargo);
-    let output = command.args(arguments.split(' ')).output().unwrap();
+    let output = command
+        .args(arguments.split(' '))
+        .current_dir(crate::files::root())
+        .output()
+        .unwrap();
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{errors}");
     String::from_utf8(output.stdout).unwrap()
@@ -20,7 +24,7 @@ fn every_crate_builds_with_the_oldest_supported_rust() {
     ));
     let metadata: serde_json::Value = serde_json::from_str(&metadata).unwrap();
     let without_iceberg = cargo(&format!(
-        "tree --locked --features=kafka --edges=no-dev --prefix=none --target={PLATFORM}"
+        "tree --locked --package=jetsink --features=kafka --edges=no-dev --prefix=none --target={PLATFORM}"
     ));
     let version = |text: &str| {
         text.split('.')

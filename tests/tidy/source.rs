@@ -2,14 +2,13 @@
 
 use std::path::Path;
 
+use crate::crates::directory_of_crate;
 use crate::files::text;
 
 /// A file without its tests. Tests may import what they like.
 pub(crate) fn without_tests(path: &Path) -> String {
-    if path
-        .iter()
-        .any(|part| part == "tests" || part == "tests.rs")
-    {
+    let is_of_tests = |part: &str| part == "tests" || part.ends_with("tests.rs");
+    if path.iter().any(|part| is_of_tests(part.to_str().unwrap())) {
         return String::new();
     }
     without_test_items(&text(path))
@@ -51,17 +50,14 @@ pub(crate) fn without_comments(source: &str) -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
-/// The module path of a source file: `src/sinks/file/mod.rs` is `sinks`, `file`.
+/// The path of a file's module in its crate: `src/runner/retry/mod.rs` is `retry`.
 pub(crate) fn module(path: &Path) -> Vec<String> {
-    let parts = path.strip_prefix("src").unwrap().with_extension("");
-    let mut parts = parts
-        .iter()
-        .map(|part| part.to_str().unwrap().to_owned())
-        .collect::<Vec<_>>();
-    if parts.last().is_some_and(|last| last == "mod") {
-        parts.pop();
-    }
+    let path = path.strip_prefix(directory_of_crate(path)).unwrap();
+    let path = path.with_extension("");
+    let parts = path.iter().map(|part| part.to_str().unwrap().to_owned());
     parts
+        .filter(|part| part != "mod" && part != "lib")
+        .collect()
 }
 
 /// Every path that begins with `crate::` in this code, without that prefix.

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use crate::admin::human;
-use crate::admin::status::Series;
+use crate::human;
+use crate::status::Series;
 
 /// The size of the drawing, in the units of its `viewBox`.
 const WIDTH: u64 = 720;

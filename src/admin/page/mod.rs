@@ -8,6 +8,8 @@ mod stages;
 use std::collections::BTreeMap;
 
 use askama::Template;
+use jetsink_base::derived_durable;
+use jetsink_telemetry::{Role, version};
 
 use self::chart::Chart;
 use self::stages::Stage;
@@ -16,8 +18,6 @@ use super::human;
 use super::partition_status::PartitionedStatus;
 use super::status::Status;
 use super::wording::Tone;
-use crate::base::derived_durable;
-use crate::telemetry::{Role, VERSION};
 
 const STYLE: &str = concat!(include_str!("../theme.css"), include_str!("page.css"));
 /// `/status` has more.
@@ -25,7 +25,7 @@ const MAX_CHANGES: usize = 10;
 
 /// The page of one pipeline.
 #[derive(Debug, Template)]
-#[template(config = "src/admin/askama.toml", path = "admin/page/pipeline.html")]
+#[template(path = "pipeline.html")]
 struct PipelinePage<'a> {
     frame: Frame,
     name: String,
@@ -46,7 +46,7 @@ struct PipelinePage<'a> {
 
 /// The page of a directory of pipelines.
 #[derive(Debug, Template)]
-#[template(config = "src/admin/askama.toml", path = "admin/page/overview.html")]
+#[template(path = "overview.html")]
 struct OverviewPage<'a> {
     frame: Frame,
     heading: String,
@@ -239,7 +239,7 @@ impl Frame {
         Self {
             title,
             style: STYLE,
-            version: VERSION.as_str(),
+            version: version(),
             root: if name.is_some() { "../" } else { "./" },
             json: name.map_or_else(
                 || "status".to_owned(),
@@ -268,11 +268,12 @@ const fn class(tone: Tone) -> &'static str {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_diagnostics::NotReady;
+    use jetsink_telemetry::{Health, Metrics};
+
     use super::*;
-    use crate::admin::Pipeline;
-    use crate::admin::history::History;
-    use crate::diagnostics::NotReady;
-    use crate::telemetry::{Health, Metrics};
+    use crate::Pipeline;
+    use crate::history::History;
 
     #[tokio::test]
     async fn only_a_pipeline_with_its_own_dead_letters_is_marked_and_comes_first() {

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use jetsink_diagnostics::{Code, Part};
+
 use super::class;
-use crate::admin::human::{self, count};
-use crate::admin::status::Status;
-use crate::diagnostics::{Code, Part};
+use crate::human::{self, count};
+use crate::status::Status;
 
 /// One box of the diagram.
 #[derive(Debug)]

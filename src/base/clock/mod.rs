@@ -4,7 +4,7 @@ mod port;
 
 use std::time::Duration;
 
-internal! { use port::{Clock, SystemClock}; }
+pub use port::{Clock, SystemClock};
 
 /// Nanoseconds since 1970-01-01 UTC. Signed, since the server's own timestamps are.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -28,7 +28,7 @@ impl Timestamp {
     }
 
     /// RFC 3339 in UTC, without fractions of a second.
-    pub(crate) fn rfc3339_seconds(self) -> String {
+    pub fn rfc3339_seconds(self) -> String {
         let mut text = self.rfc3339();
         text.truncate("YYYY-MM-DDTHH:MM:SS".len());
         text.push('Z');

@@ -40,7 +40,7 @@ impl Decoder {
 }
 
 /// The text of a whole file, without its byte order mark.
-pub(crate) fn decode(bytes: &[u8]) -> Result<Zeroizing<String>, InputError> {
+pub fn decode(bytes: &[u8]) -> Result<Zeroizing<String>, InputError> {
     let (text, fault) = Decoder::new().decode(bytes, true);
     let text = Zeroizing::new(text);
     let Some(fault) = fault else {

@@ -6,7 +6,7 @@ use super::encoding::{Decoder, TextFault};
 use super::{InputError, without_line_break};
 
 /// The lines of an input, without their line breaks. It ends after an error.
-pub(crate) struct Lines {
+pub struct Lines {
     reader: BufReader<Box<dyn Read + Send>>,
     decoder: Decoder,
     /// What is decoded, but in no line yet.
@@ -36,12 +36,12 @@ impl Lines {
     }
 
     /// The size of the input in bytes, if it is a regular file.
-    pub(crate) const fn size(&self) -> Option<u64> {
+    pub const fn size(&self) -> Option<u64> {
         self.size
     }
 
     /// How many bytes of the input have been read.
-    pub(crate) const fn bytes_read(&self) -> u64 {
+    pub const fn bytes_read(&self) -> u64 {
         self.bytes_read
     }
 

@@ -15,15 +15,15 @@ use std::path::Path;
 use zeroize::Zeroizing;
 
 use self::encoding::TextFault;
-pub(crate) use self::encoding::decode;
-pub(crate) use self::lines::Lines;
-use crate::base::value::size::ByteSize;
+pub use self::encoding::decode;
+pub use self::lines::Lines;
+use crate::value::size::ByteSize;
 
 /// The size limit of a file that people write: a configuration, a secret, a context.
-pub(crate) const SMALL_FILE: u64 = 1 << 20;
+pub const SMALL_FILE: u64 = 1 << 20;
 
 /// The size limit of a file of certificates. A system's whole bundle is below 1 MiB.
-pub(crate) const CERTIFICATES: u64 = 16 << 20;
+pub const CERTIFICATES: u64 = 16 << 20;
 
 /// Why an input cannot be read. The text continues "cannot read FILE: ".
 #[derive(Debug, thiserror::Error)]
@@ -44,7 +44,7 @@ pub enum InputError {
 
 /// Where an input comes from. `Display` gives the path, or "standard input".
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Input<'path> {
+pub enum Input<'path> {
     /// A file, pipe or device. A leading `~` is the home directory.
     File(&'path Path),
     Stdin,
@@ -52,7 +52,7 @@ pub(crate) enum Input<'path> {
 
 impl<'path> Input<'path> {
     /// The input that a command-line argument names: `-` is standard input.
-    pub(crate) fn argument(path: &'path Path) -> Self {
+    pub fn argument(path: &'path Path) -> Self {
         if path.as_os_str() == "-" {
             Self::Stdin
         } else {
@@ -61,7 +61,7 @@ impl<'path> Input<'path> {
     }
 
     /// What messages call the input.
-    pub(crate) fn name(self) -> &'path Path {
+    pub fn name(self) -> &'path Path {
         match self {
             Self::File(path) => path,
             Self::Stdin => Path::new("standard input"),
@@ -69,19 +69,19 @@ impl<'path> Input<'path> {
     }
 
     /// Whether a second read would give the content again. Standard input and pipes give it once.
-    pub(crate) fn is_regular_file(self) -> bool {
+    pub fn is_regular_file(self) -> bool {
         matches!(self, Self::File(path) if expand_home(path).is_file())
     }
 
     /// The exact bytes, as for a message payload.
-    pub(crate) fn bytes(self, limit: u64) -> Result<Vec<u8>, InputError> {
+    pub fn bytes(self, limit: u64) -> Result<Vec<u8>, InputError> {
         let mut bytes = Vec::new();
         self.read_into(&mut bytes, limit)?;
         Ok(bytes)
     }
 
     /// The text, without a byte order mark and with LF at the ends of its lines.
-    pub(crate) fn text(self, limit: u64) -> Result<String, InputError> {
+    pub fn text(self, limit: u64) -> Result<String, InputError> {
         let text = decode(&self.bytes(limit)?)?;
         Ok(text.replace("\r\n", "\n"))
     }
@@ -90,7 +90,7 @@ impl<'path> Input<'path> {
     ///
     /// Blank lines after a secret of one line are dropped. Spaces on its own line stay, since a password can end with one. A secret
     /// of several lines loses only its last line break.
-    pub(crate) fn secret(self) -> Result<Zeroizing<String>, InputError> {
+    pub fn secret(self) -> Result<Zeroizing<String>, InputError> {
         let mut bytes = Zeroizing::new(Vec::new());
         self.read_into(&mut bytes, SMALL_FILE)?;
         let mut text = decode(&bytes)?;
@@ -106,7 +106,7 @@ impl<'path> Input<'path> {
     }
 
     /// The lines of an input of any size, one at a time. A line has at most `limit` bytes in UTF-8.
-    pub(crate) fn lines(self, limit: u64) -> Result<Lines, InputError> {
+    pub fn lines(self, limit: u64) -> Result<Lines, InputError> {
         let (reader, size) = self.open()?;
         Ok(Lines::new(reader, size, limit))
     }
@@ -146,7 +146,7 @@ impl fmt::Display for Input<'_> {
 }
 
 /// Replaces a leading `~` by the home directory, as a shell does. Without a home directory the path stays as it is.
-pub(crate) fn expand_home(path: &Path) -> Cow<'_, Path> {
+pub fn expand_home(path: &Path) -> Cow<'_, Path> {
     let expanded = path
         .strip_prefix("~")
         .ok()

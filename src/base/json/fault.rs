@@ -12,7 +12,7 @@ const SIGNATURES: [(&[u8], &str); 5] = [
 ];
 
 /// Why [`strict`](super::strict) has refused these bytes. It parses them again, so that accepted payloads pay nothing for it.
-pub(crate) fn why_not_strict(bytes: &[u8]) -> String {
+pub fn why_not_strict(bytes: &[u8]) -> String {
     if let Some((_, cause)) = SIGNATURES
         .iter()
         .find(|(signature, _)| bytes.starts_with(signature))
@@ -31,7 +31,7 @@ pub(crate) fn why_not_strict(bytes: &[u8]) -> String {
 
 /// The offset of the byte at which [`strict`](super::strict) has stopped. `None` for strict JSON,
 /// and for bytes that are in another format altogether.
-pub(crate) fn fault_offset(bytes: &[u8]) -> Option<usize> {
+pub fn fault_offset(bytes: &[u8]) -> Option<usize> {
     let mut signatures = SIGNATURES.iter();
     if bytes.trim_ascii().is_empty()
         || signatures.any(|(signature, _)| bytes.starts_with(signature))
@@ -51,7 +51,7 @@ pub(crate) fn fault_offset(bytes: &[u8]) -> Option<usize> {
 }
 
 /// The cause and position of an error of `serde_json`, whose own text can quote a key or a value.
-pub(crate) fn describe(error: &serde_json::Error) -> String {
+pub fn describe(error: &serde_json::Error) -> String {
     let text = error.to_string();
     // These quote only names that jetsink has declared.
     if !error.is_data() || text.starts_with("missing field") || text.starts_with("duplicate field")

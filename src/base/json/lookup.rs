@@ -26,21 +26,21 @@ pub fn item(json: &str, index: usize) -> Option<&str> {
 }
 
 /// The items of an array, as they are written, for a value that is known to be valid JSON.
-pub(crate) fn items(json: &str) -> Option<Vec<&str>> {
+pub fn items(json: &str) -> Option<Vec<&str>> {
     let json = json.trim_ascii();
     json.starts_with('[')
         .then(|| Members::of(json).map(|item| item.value).collect())
 }
 
 /// The fields of an object in their order, each value as it is written.
-pub(crate) fn fields(json: &str) -> Option<Vec<(Cow<'_, str>, &str)>> {
+pub fn fields(json: &str) -> Option<Vec<(Cow<'_, str>, &str)>> {
     serde_json::Deserializer::from_str(json)
         .deserialize_map(Fields)
         .ok()
 }
 
 /// The content of a string, for a value that is known to be valid JSON.
-pub(crate) fn string(json: &str) -> Option<Cow<'_, str>> {
+pub fn string(json: &str) -> Option<Cow<'_, str>> {
     let content = json.strip_prefix('"')?.strip_suffix('"')?;
     if memchr::memchr(b'\\', content.as_bytes()).is_some() {
         serde_json::from_str(json).ok().map(Cow::Owned)

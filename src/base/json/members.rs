@@ -8,24 +8,24 @@ use super::scan::plain_length;
 
 /// The fields of an object or the items of an array, in a text that is known to be
 /// [strict](super::strict) JSON. It allocates nothing.
-pub(crate) struct Members<'json> {
+pub struct Members<'json> {
     json: &'json str,
     /// The end of the last member, or of the opening bracket.
     position: usize,
 }
 
 /// A field or an item, as it is written.
-pub(crate) struct Member<'json> {
+pub struct Member<'json> {
     /// The key with its quotes; `None` for an item.
     key: Option<&'json str>,
-    pub(crate) value: &'json str,
+    pub value: &'json str,
     /// From the start of the key to the end of the value.
-    pub(crate) span: Range<usize>,
+    pub span: Range<usize>,
 }
 
 impl<'json> Members<'json> {
     /// The members of `json`, which begins with its bracket. Any other value has none.
-    pub(crate) fn of(json: &'json str) -> Self {
+    pub fn of(json: &'json str) -> Self {
         let position = if json.starts_with(['{', '[']) {
             1
         } else {
@@ -82,11 +82,11 @@ impl<'json> Iterator for Members<'json> {
 
 impl<'json> Member<'json> {
     /// The name of a field, without escapes; `None` for an item.
-    pub(crate) fn name(&self) -> Option<Cow<'json, str>> {
+    pub fn name(&self) -> Option<Cow<'json, str>> {
         string(self.key?)
     }
 
-    pub(crate) const fn value_start(&self) -> usize {
+    pub const fn value_start(&self) -> usize {
         self.span.end - self.value.len()
     }
 }

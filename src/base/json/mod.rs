@@ -15,13 +15,13 @@ mod write;
 mod tests;
 
 pub use document::{JsonError, Object};
-pub(crate) use fault::{describe, fault_offset, why_not_strict};
+pub use fault::{describe, fault_offset, why_not_strict};
 pub use lookup::{field, item};
-pub(crate) use lookup::{fields, items, string};
-pub(crate) use members::{Member, Members};
-#[cfg(test)]
-pub(crate) use strict::validations;
+pub use lookup::{fields, items, string};
+pub use members::{Member, Members};
+#[cfg(feature = "testing")]
+pub use strict::validations;
 pub use strict::{MAX_DEPTH, strict};
-pub(crate) use strings::StringTracker;
-pub(crate) use write::{quoted, write_string_content};
+pub use strings::StringTracker;
+pub use write::{quoted, write_string_content};
 pub use write::{write_canonical_string, write_hex, write_number, write_on_one_line, write_string};

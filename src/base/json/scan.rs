@@ -169,7 +169,7 @@ mod tests {
     use proptest::prelude::{ProptestConfig, any, prop, prop_assert, prop_assert_eq, proptest};
 
     use super::*;
-    use crate::base::json::strict::check;
+    use crate::json::strict::check;
 
     const USUAL: &str =
         r#" {"a":[1,-0.5e+3,true,false,null,{}],"é":{"a":"\"\\\/\b\n\u00e9"},"":[ ] } "#;

@@ -18,21 +18,21 @@ pub const MAX_DEPTH: usize = 126;
 /// Room for the keys of usual payloads, so that one allocation is enough.
 pub(super) const USUAL_KEYS: usize = 16;
 
-#[cfg(test)]
+#[cfg(feature = "testing")]
 thread_local! {
     static VALIDATIONS: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
 }
 
 /// How often this thread has called [`strict`].
-#[cfg(test)]
-pub(crate) fn validations() -> usize {
+#[cfg(feature = "testing")]
+pub fn validations() -> usize {
     VALIDATIONS.get()
 }
 
 /// The payload as text without the white space around it, if it is one strict JSON value.
 #[must_use]
 pub fn strict(payload: &[u8]) -> Option<&str> {
-    #[cfg(test)]
+    #[cfg(feature = "testing")]
     VALIDATIONS.set(VALIDATIONS.get() + 1);
     let text = simdutf8::basic::from_utf8(payload).ok()?;
     if !is_surely_strict(text) {
@@ -162,7 +162,7 @@ mod tests {
     use proptest::prelude::{Strategy, prop_assert_eq, proptest};
 
     use super::*;
-    use crate::base::json::{Object, write_on_one_line};
+    use crate::json::{Object, write_on_one_line};
 
     fn one_line(payload: &[u8]) -> Option<String> {
         strict(payload).map(|json| {

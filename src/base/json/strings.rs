@@ -2,14 +2,14 @@
 
 /// Follows the quotes and escapes of one text.
 #[derive(Debug, Default)]
-pub(crate) struct StringTracker {
+pub struct StringTracker {
     is_in_string: bool,
     is_escaped: bool,
 }
 
 impl StringTracker {
     /// Whether the next byte follows the opening quote of a string, up to its closing quote.
-    pub(crate) const fn is_inside(&mut self, byte: u8) -> bool {
+    pub const fn is_inside(&mut self, byte: u8) -> bool {
         let is_inside = self.is_in_string;
         self.is_in_string ^= byte == b'"' && !self.is_escaped;
         self.is_escaped = byte == b'\\' && !self.is_escaped;

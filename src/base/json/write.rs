@@ -10,7 +10,7 @@ pub fn write_string(text: &str, out: &mut Vec<u8>) {
 }
 
 /// As [`write_string`], without the quotes.
-pub(crate) fn write_string_content(text: &str, out: &mut Vec<u8>) {
+pub fn write_string_content(text: &str, out: &mut Vec<u8>) {
     escape(
         text,
         |byte| matches!(byte, b'"' | b'\\' | 0..=0x1F | 0xC2 | 0xE2),
@@ -26,7 +26,7 @@ pub fn write_canonical_string(text: &str, out: &mut Vec<u8>) {
 }
 
 /// A text as a JSON string.
-pub(crate) fn quoted(text: &str) -> String {
+pub fn quoted(text: &str) -> String {
     // Writing into memory cannot fail.
     serde_json::to_string(text).unwrap_or_default()
 }

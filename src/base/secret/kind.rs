@@ -17,7 +17,7 @@ const CREDENTIALS: [&str; 8] = [
 ];
 
 /// Whether a header or parameter of this name carries a credential.
-pub(crate) fn names_credential(name: &str) -> bool {
+pub fn names_credential(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     CREDENTIALS.iter().any(|word| name.contains(word))
 }

@@ -8,16 +8,16 @@ use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
 
-use crate::base::input::{Input, InputError, expand_home};
-use crate::base::variable::without_final_line_break;
+use crate::input::{Input, InputError, expand_home};
+use crate::variable::without_final_line_break;
 
 mod kind;
-pub(crate) mod server_url;
+pub mod server_url;
 mod written;
 
 pub use kind::kind_of;
-pub(crate) use kind::names_credential;
-pub(crate) use written::{without_credentials, written_credentials};
+pub use kind::names_credential;
+pub use written::{without_credentials, written_credentials};
 
 /// Shown instead of a secret.
 pub const REDACTED: &str = "[redacted]";
@@ -95,7 +95,7 @@ impl SecretSource {
     ///
     /// # Errors
     /// See [`SecretError`].
-    pub(crate) fn read(&self) -> Result<Secret, SecretError> {
+    pub fn read(&self) -> Result<Secret, SecretError> {
         let mut secret = self.read_verbatim()?;
         if matches!(self, Self::Environment(_)) {
             secret.0.truncate(without_final_line_break(&secret.0).len());
@@ -105,7 +105,7 @@ impl SecretSource {
 
     /// Keeps the final line break of a variable, for a secret that works with it, such as the key of
     /// stored hashes.
-    pub(crate) fn read_verbatim(&self) -> Result<Secret, SecretError> {
+    pub fn read_verbatim(&self) -> Result<Secret, SecretError> {
         match self {
             Self::File(path) => self.read_file(path),
             Self::Environment(name) => {
@@ -135,7 +135,7 @@ impl SecretSource {
 
     /// An addition to the error of a refused password or token, for what an editor does not show. jetsink cannot drop white space,
     /// since it may belong to the secret.
-    pub(crate) fn refusal_hint(&self) -> &'static str {
+    pub fn refusal_hint(&self) -> &'static str {
         match self.read() {
             Ok(Secret(text)) if text.is_empty() => "; it is empty",
             Ok(Secret(text)) if text.trim() != text => {

@@ -7,16 +7,16 @@ use percent_encoding::percent_decode_str;
 use super::{REDACTED, Secret, kind_of};
 
 /// A server, and the authentication of its URL.
-pub(crate) struct Server {
+pub struct Server {
     /// `host`, `host:port`, `nats://…`, `tls://…`, `ws://…` or `wss://…`, without user and password.
-    pub(crate) address: String,
+    pub address: String,
     /// The part before the `@`.
-    pub(crate) user_info: Option<UserInfo>,
+    pub user_info: Option<UserInfo>,
 }
 
 /// The authentication of a URL, percent-decoded.
 #[derive(PartialEq, Eq)]
-pub(crate) enum UserInfo {
+pub enum UserInfo {
     /// `token@`
     Token(Secret),
     /// `user:password@`
@@ -25,7 +25,7 @@ pub(crate) enum UserInfo {
 
 /// What is wrong with a server. It does not quote the URL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum ServerError {
+pub enum ServerError {
     #[error("the scheme is not nats, tls, ws or wss")]
     Scheme,
     #[error("the scheme is not followed by two slashes")]
@@ -48,7 +48,7 @@ pub(crate) enum ServerError {
 ///
 /// # Errors
 /// See [`ServerError`].
-pub(crate) fn parse(text: &str) -> Result<Server, ServerError> {
+pub fn parse(text: &str) -> Result<Server, ServerError> {
     let (scheme, rest) = split_scheme(text);
     match scheme {
         // Otherwise the scheme would be read as a user, and the rest as its password.
@@ -81,17 +81,17 @@ pub(crate) fn parse(text: &str) -> Result<Server, ServerError> {
 }
 
 /// Whether the server is reached over WebSocket.
-pub(crate) fn is_websocket(address: &str) -> bool {
+pub fn is_websocket(address: &str) -> bool {
     matches!(split_scheme(address), (Some("ws" | "wss"), _))
 }
 
 /// Whether the scheme asks for TLS.
-pub(crate) fn has_tls(address: &str) -> bool {
+pub fn has_tls(address: &str) -> bool {
     matches!(split_scheme(address), (Some("tls" | "wss"), _))
 }
 
 /// The server in the form that jetsink shows.
-pub(crate) fn redact(text: &str) -> String {
+pub fn redact(text: &str) -> String {
     match parse(text) {
         Ok(Server {
             address,

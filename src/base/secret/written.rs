@@ -16,7 +16,7 @@ static ENTRY: LazyLock<Option<Regex>> = LazyLock::new(|| {
 });
 
 /// The values with the name of a credential, and the words that look like tokens.
-pub(crate) fn written_credentials(text: &str) -> Vec<String> {
+pub fn written_credentials(text: &str) -> Vec<String> {
     let entries = ENTRY.iter().flat_map(|entry| entry.captures_iter(text));
     let named = entries.filter_map(|entry| {
         let name = entry.get(1)?.as_str().to_ascii_lowercase();
@@ -31,7 +31,7 @@ pub(crate) fn written_credentials(text: &str) -> Vec<String> {
 }
 
 /// Replaces each of the `credentials` in a text.
-pub(crate) fn without_credentials(text: &str, credentials: &[String]) -> String {
+pub fn without_credentials(text: &str, credentials: &[String]) -> String {
     let hide = |text: String, credential: &String| text.replace(credential, REDACTED);
     credentials.iter().fold(text.to_owned(), hide)
 }

@@ -13,15 +13,15 @@ use jiff::fmt::temporal::Pieces;
 use jiff::tz::{Offset, TimeZone};
 use serde::{Deserialize, Serialize};
 
-pub(crate) const EPOCH: DateTime = datetime(1970, 1, 1, 0, 0, 0, 0);
-pub(crate) const NANOSECONDS: i128 = 1_000_000_000;
+pub const EPOCH: DateTime = datetime(1970, 1, 1, 0, 0, 0, 0);
+pub const NANOSECONDS: i128 = 1_000_000_000;
 /// An `i128` has room for these digits and for the nanoseconds of a day.
 const MAX_DIGITS: usize = 24;
 
 /// The unit of a time since 1970.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Unit {
+pub enum Unit {
     Days,
     S,
     Ms,
@@ -31,7 +31,7 @@ pub(crate) enum Unit {
 
 impl Unit {
     /// The unit of a number with so many digits. That is unambiguous from March 1973 to 2286.
-    pub(crate) const fn by_digits(digits: usize) -> Option<Self> {
+    pub const fn by_digits(digits: usize) -> Option<Self> {
         match digits {
             9 | 10 => Some(Self::S),
             12 | 13 => Some(Self::Ms),
@@ -42,7 +42,7 @@ impl Unit {
     }
 
     /// The name in a configuration.
-    pub(crate) const fn as_str(self) -> &'static str {
+    pub const fn as_str(self) -> &'static str {
         match self {
             Self::Days => "days",
             Self::S => "s",
@@ -52,7 +52,7 @@ impl Unit {
         }
     }
 
-    pub(crate) const fn nanoseconds(self) -> i128 {
+    pub const fn nanoseconds(self) -> i128 {
         match self {
             Self::Days => 86_400 * NANOSECONDS,
             Self::S => NANOSECONDS,
@@ -65,14 +65,14 @@ impl Unit {
 
 /// A time as a message has it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct WrittenTime {
-    pub(crate) local: DateTime,
-    pub(crate) offset: Option<Offset>,
+pub struct WrittenTime {
+    pub local: DateTime,
+    pub offset: Option<Offset>,
 }
 
 impl WrittenTime {
     /// RFC 3339, also with a space for the `T`, without an offset, or without a time of day.
-    pub(crate) fn standard(text: &str) -> Option<Self> {
+    pub fn standard(text: &str) -> Option<Self> {
         let pieces = Pieces::parse(text).ok()?;
         if pieces.time_zone_annotation().is_some() && pieces.offset().is_none() {
             return None;
@@ -85,7 +85,7 @@ impl WrittenTime {
         })
     }
 
-    pub(crate) fn with_format(text: &str, format: &str) -> Option<Self> {
+    pub fn with_format(text: &str, format: &str) -> Option<Self> {
         let fields = strtime::parse(format, text).ok()?;
         if fields.iana_time_zone().is_some() {
             return None;
@@ -97,7 +97,7 @@ impl WrittenTime {
         Some(Self { local, offset })
     }
 
-    pub(crate) fn since_1970(nanoseconds: i128) -> Option<Self> {
+    pub fn since_1970(nanoseconds: i128) -> Option<Self> {
         let seconds = i64::try_from(nanoseconds / NANOSECONDS).ok()?;
         let rest = i32::try_from(nanoseconds % NANOSECONDS).ok()?;
         Some(Self {
@@ -108,7 +108,7 @@ impl WrittenTime {
 
     /// A decimal number of the unit, without the digits beyond nanoseconds. This computes with
     /// integers, since a double cannot hold nanoseconds since 1970.
-    pub(crate) fn counted(number: &str, unit: Unit) -> Option<Self> {
+    pub fn counted(number: &str, unit: Unit) -> Option<Self> {
         let (mantissa, exponent) = number.split_once(['e', 'E']).unwrap_or((number, "0"));
         let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
         if !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -128,7 +128,7 @@ impl WrittenTime {
     }
 
     /// A time without an offset is in UTC.
-    pub(crate) fn utc(&self) -> Option<DateTime> {
+    pub fn utc(&self) -> Option<DateTime> {
         let offset = self.offset.unwrap_or(Offset::UTC);
         self.local
             .checked_sub(SignedDuration::from_secs(offset.seconds().into()))
@@ -137,7 +137,7 @@ impl WrittenTime {
 }
 
 /// Whether a time that is written in this format can be read again.
-pub(crate) fn is_format(format: &str) -> bool {
+pub fn is_format(format: &str) -> bool {
     let sample = jiff::Timestamp::constant(1_798_240_615, 0).to_zoned(TimeZone::UTC);
     let text = strtime::format(format, &sample);
     text.is_ok_and(|text| WrittenTime::with_format(&text, format).is_some())

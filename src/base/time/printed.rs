@@ -8,7 +8,7 @@ use jiff::fmt::strtime;
 use jiff::tz::Offset;
 
 use super::{Unit, WrittenTime};
-use crate::base::json;
+use crate::json;
 
 const MAX_BYTES: usize = 160;
 const DATE_FORMATS: [&str; 8] = [
@@ -18,7 +18,7 @@ const CLOCK_FORMATS: [&str; 4] = ["%H:%M:%S%.f", "%H:%M", "%I:%M:%S%.f %p", "%I:
 
 impl WrittenTime {
     /// A text such as `Thu Dec 03 2026 10:00:00 GMT+0100` or `2026-12-03 10:00:00 +0100 CET`.
-    pub(crate) fn printed(text: &str) -> Option<Self> {
+    pub fn printed(text: &str) -> Option<Self> {
         // The parser would turn a leap second into the second before it.
         if text.len() > MAX_BYTES || text.contains(":60") {
             return None;
@@ -37,7 +37,7 @@ impl WrittenTime {
     }
 
     /// The object that PHP's `json_encode` makes of a `DateTime`.
-    pub(crate) fn of_php(object: &str) -> Option<Self> {
+    pub fn of_php(object: &str) -> Option<Self> {
         let keys = ["date", "timezone_type", "timezone"];
         if object.len() > MAX_BYTES || json::fields(object)?.len() != keys.len() {
             return None;

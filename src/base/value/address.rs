@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, SocketAddr};
 
 /// Reads an IP address and a port. `localhost:9464` is loopback, and `:9464` is every IPv4 interface. Other names are not resolved.
-pub(crate) fn parse(text: &str) -> Option<SocketAddr> {
+pub fn parse(text: &str) -> Option<SocketAddr> {
     let (host, port) = text.rsplit_once(':')?;
     let ip = match host.to_ascii_lowercase().as_str() {
         "" => Ipv4Addr::UNSPECIFIED,
@@ -14,13 +14,13 @@ pub(crate) fn parse(text: &str) -> Option<SocketAddr> {
 }
 
 /// Whether a host is `localhost` or a loopback address, which may stand in brackets.
-pub(crate) fn is_loopback(host: &str) -> bool {
+pub fn is_loopback(host: &str) -> bool {
     let address = host.trim_matches(['[', ']']).parse::<std::net::IpAddr>();
     host == "localhost" || address.is_ok_and(|address| address.is_loopback())
 }
 
 /// Whether a text can be the name of a host.
-pub(crate) fn is_host_name(text: &str) -> bool {
+pub fn is_host_name(text: &str) -> bool {
     let is_allowed = |sign: char| sign.is_ascii_alphanumeric() || "-._".contains(sign);
     !text.is_empty() && text.chars().all(is_allowed)
 }

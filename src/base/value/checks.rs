@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::{InvalidValue, duration, instance, is_not_set};
-use crate::base::derived_durable::{is_derived, position_advice};
-use crate::base::input::expand_home;
+use crate::derived_durable::{is_derived, position_advice};
+use crate::input::expand_home;
 
 /// Collects what is wrong in one section. Keys are those of the section, without its name.
 #[derive(Debug, Default)]
@@ -22,19 +22,19 @@ pub struct Checks<'a> {
     mistakes: Vec<Mistake>,
     warnings: Vec<String>,
     /// Those of the `warnings` that concern a variable of the process.
-    pub(crate) environment_warnings: Vec<String>,
+    pub environment_warnings: Vec<String>,
 }
 
 /// What a sink's settings can depend on, outside their own table.
 #[derive(Clone, Debug)]
-pub(crate) struct PipelineValues {
-    pub(crate) stream: String,
+pub struct PipelineValues {
+    pub stream: String,
     /// `consumer.durable`, which all partitions of the pipeline share.
-    pub(crate) durable: String,
+    pub durable: String,
     /// The transform can mark messages as deletes.
-    pub(crate) makes_deletes: bool,
+    pub makes_deletes: bool,
     /// `delivery.retry.max`.
-    pub(crate) max_retry_delay: Duration,
+    pub max_retry_delay: Duration,
 }
 
 /// A value that cannot be used.
@@ -68,12 +68,12 @@ impl<'a> Checks<'a> {
     }
 
     /// Lets `partition` replace `{partition}` wherever `{instance}` is replaced.
-    pub(crate) fn for_partition(self, partition: Option<&'a str>) -> Self {
+    pub fn for_partition(self, partition: Option<&'a str>) -> Self {
         Self { partition, ..self }
     }
 
     /// Names the pipeline of the sink. The name of its durable can depend on the values.
-    pub(crate) fn for_pipeline(mut self, pipeline: PipelineValues) -> Self {
+    pub fn for_pipeline(mut self, pipeline: PipelineValues) -> Self {
         if is_derived(&pipeline.durable) {
             self.position_advice = position_advice(&pipeline.durable);
         }
@@ -82,13 +82,12 @@ impl<'a> Checks<'a> {
     }
 
     /// `None` unless a sink is checked as part of a configuration.
-    pub(crate) const fn pipeline(&self) -> Option<&PipelineValues> {
+    pub const fn pipeline(&self) -> Option<&PipelineValues> {
         self.pipeline.as_ref()
     }
 
     /// Refuses a `demand` for TLS that the endpoint in `key` would overrule.
-    #[cfg(any(feature = "object_store", feature = "postgres"))]
-    pub(crate) fn refuse_plain_endpoint(&mut self, key: &str, demand: &str, remedy: &str) {
+    pub fn refuse_plain_endpoint(&mut self, key: &str, demand: &str, remedy: &str) {
         self.refuse(
             key,
             format!("the connection would have no TLS, although {demand} asks for it"),
@@ -152,7 +151,7 @@ impl<'a> Checks<'a> {
     }
 
     /// Refuses each text in the list `key` that is not the exact name of one header.
-    pub(crate) fn header_names(&mut self, key: &str, names: &[String]) {
+    pub fn header_names(&mut self, key: &str, names: &[String]) {
         let is_allowed = |byte: u8| byte.is_ascii_graphic() && !b":,\"{}".contains(&byte);
         for (index, name) in names.iter().enumerate() {
             let key = format!("{key}[{index}]");
@@ -180,8 +179,7 @@ impl<'a> Checks<'a> {
     }
 
     /// Adds a warning about a variable. A process with several pipelines gives it only once.
-    #[cfg(any(feature = "mysql", feature = "object_store"))]
-    pub(crate) fn warn_of_environment(&mut self, text: &str) {
+    pub fn warn_of_environment(&mut self, text: &str) {
         self.warn(text);
         self.environment_warnings.push(text.to_owned());
     }
@@ -225,8 +223,7 @@ impl<'a> Checks<'a> {
     }
 
     /// What stands for `{partition}`; `None` without partitions.
-    #[cfg(feature = "object_store")]
-    pub(crate) const fn partition(&self) -> Option<&'a str> {
+    pub const fn partition(&self) -> Option<&'a str> {
         self.partition
     }
 

@@ -10,7 +10,7 @@ const MAX_PRECISION: u8 = 76;
 
 /// A declared type, such as `integer`, `decimal(12,2)` or `text[]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum DataType {
+pub enum DataType {
     Text,
     Integer,
     Decimal(Option<Digits>),
@@ -26,17 +26,17 @@ pub(crate) enum DataType {
 
 /// The size of a decimal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Digits {
+pub struct Digits {
     /// All digits.
-    pub(crate) precision: u8,
+    pub precision: u8,
     /// The digits after the point.
-    pub(crate) scale: u8,
+    pub scale: u8,
 }
 
 /// A text that names no type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("is not a column type")]
-pub(crate) struct UnknownType;
+pub struct UnknownType;
 
 impl DataType {
     /// The remedy for an [`UnknownType`].
@@ -69,7 +69,7 @@ impl DataType {
 
 impl Digits {
     /// Reads `(12, 2)` or `(12)`.
-    pub(crate) fn parse(text: &str) -> Option<Self> {
+    pub fn parse(text: &str) -> Option<Self> {
         let inner = text.trim().strip_prefix('(')?.strip_suffix(')')?;
         let (precision, scale) = inner.split_once(',').unwrap_or((inner, "0"));
         let precision = precision.trim().parse().ok()?;

@@ -14,7 +14,7 @@ pub struct Defaulted {
     /// `delivery.batch_bytes`.
     pub batch_bytes: bool,
     /// `delivery.linger`.
-    pub(crate) linger: bool,
+    pub linger: bool,
     /// `delivery.max_in_flight_batches`.
     pub max_in_flight_batches: bool,
     /// `delivery.watch_interval`.

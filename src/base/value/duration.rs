@@ -10,22 +10,22 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 const MAX_DURATION: Duration = Duration::from_nanos(i64::MAX.unsigned_abs());
 
 /// The word for a limit that never ends.
-pub(crate) const NEVER: &str = "never";
+pub const NEVER: &str = "never";
 
 /// A duration as a setting: text such as `1h30m` in the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct ConfigDuration(pub Duration);
+pub struct ConfigDuration(pub Duration);
 
 /// The text is not a duration, or the duration is too long. The message does not quote the text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("it needs a number and a unit (d, h, m, s, ms, us, ns)")]
-pub(crate) struct DurationError;
+pub struct DurationError;
 
 /// Reads a duration such as `1h30m`. Spaces can separate the parts.
 ///
 /// # Errors
 /// The text is not a duration, or the duration does not fit into 64 bits of nanoseconds.
-pub(crate) fn parse(text: &str) -> Result<Duration, DurationError> {
+pub fn parse(text: &str) -> Result<Duration, DurationError> {
     let span = SpanParser::new()
         .parse_span(text.trim())
         .map_err(|_| DurationError)?;
@@ -39,7 +39,7 @@ pub(crate) fn parse(text: &str) -> Result<Duration, DurationError> {
 }
 
 /// Writes a duration so that [`parse`] reads it back.
-pub(crate) fn format(duration: Duration) -> String {
+pub fn format(duration: Duration) -> String {
     SpanPrinter::new()
         .spacing(Spacing::None)
         .unsigned_duration_to_string(&duration.min(MAX_DURATION))
@@ -64,7 +64,7 @@ impl ConfigDuration {
     ///
     /// # Errors
     /// The errors of the serializer.
-    pub(crate) fn serialize<T: Copy + Into<Option<Duration>>, S: Serializer>(
+    pub fn serialize<T: Copy + Into<Option<Duration>>, S: Serializer>(
         duration: &T,
         serializer: S,
     ) -> Result<S::Ok, S::Error> {
@@ -75,7 +75,7 @@ impl ConfigDuration {
     ///
     /// # Errors
     /// The text is not a duration.
-    pub(crate) fn deserialize<'de, T: From<Duration>, D: Deserializer<'de>>(
+    pub fn deserialize<'de, T: From<Duration>, D: Deserializer<'de>>(
         deserializer: D,
     ) -> Result<T, D::Error> {
         let Self(duration) = Deserialize::deserialize(deserializer)?;
@@ -86,9 +86,7 @@ impl ConfigDuration {
     ///
     /// # Errors
     /// A text is not a duration.
-    pub(crate) fn several<'de, D: Deserializer<'de>>(
-        deserializer: D,
-    ) -> Result<Vec<Duration>, D::Error> {
+    pub fn several<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Duration>, D::Error> {
         let spans: Vec<Self> = Deserialize::deserialize(deserializer)?;
         Ok(spans.into_iter().map(Into::into).collect())
     }

@@ -9,15 +9,14 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer};
 
 use super::{ByteSize, ConfigDuration, DataType, Url, duration, size};
-use crate::base::clock::Timestamp;
-use crate::base::closed_set::closed_set;
-use crate::base::json;
-use crate::base::secret::server_url;
-use crate::base::subject::SubjectPattern;
+use crate::clock::Timestamp;
+use crate::secret::server_url;
+use crate::subject::SubjectPattern;
+use crate::{closed_set, json};
 
 closed_set! {
     /// The form of a text. Its name is the `format` in the schema.
-    pub(crate) enum Form {
+    pub enum Form {
         /// One line that is not blank.
         Line = "line",
         /// One line. A blank one means: explicitly no value.
@@ -97,7 +96,7 @@ impl Form {
     ///
     /// # Errors
     /// The text does not have this form.
-    pub(crate) fn check(self, text: &str) -> Result<(), InvalidValue> {
+    pub fn check(self, text: &str) -> Result<(), InvalidValue> {
         let may_have_lines = matches!(
             self,
             Self::JsonObject
@@ -207,7 +206,7 @@ impl Form {
         problem.map_or(Ok(()), |what: String| Err(InvalidValue::new(what, remedy)))
     }
 
-    pub(crate) fn schema(self) -> Schema {
+    pub fn schema(self) -> Schema {
         let mut schema = json_schema!({ "type": "string", "format": self.as_str() });
         if self == Self::Duration {
             schema.insert(
@@ -275,7 +274,7 @@ macro_rules! forms {
     ($($Form:ident,)*) => {$(
         #[doc = concat!("The form [`Form::", stringify!($Form), "`], for `#[schemars(with = \"", stringify!($Form), "\")]`.")]
         #[derive(Clone, Copy, Debug)]
-        pub(crate) struct $Form;
+        pub struct $Form;
         has_form! { $Form: $Form, }
     )*};
 }
@@ -311,10 +310,6 @@ forms! {
     CredentialName,
     DataTypeName,
     Sql,
-}
-
-#[cfg(feature = "kafka")]
-forms! {
     SecretText,
 }
 
@@ -331,7 +326,7 @@ impl JsonTexts {
     ///
     /// # Errors
     /// The value is not a JSON object of texts.
-    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(
+    pub fn deserialize<'de, D: Deserializer<'de>>(
         deserializer: D,
     ) -> Result<BTreeMap<String, String>, D::Error> {
         serde_json::from_str(&String::deserialize(deserializer)?).map_err(serde::de::Error::custom)

@@ -1,6 +1,6 @@
 //! Settings that name the place of a secret. The secret itself is never in the configuration.
 
-use crate::base::secret::SecretSource;
+use crate::secret::SecretSource;
 
 /// Declares the three settings that name the place of one secret. Put the type into the settings of a section with
 /// `#[serde(flatten)]`. `config` checks that at most one of the three is written:
@@ -8,6 +8,7 @@ use crate::base::secret::SecretSource;
 /// ```text
 /// secret_setting! { pub(crate) Token, "the token": "token_file", "token_env", "token_credential" }
 /// ```
+#[macro_export]
 macro_rules! secret_setting {
     ($visibility:vis $name:ident, $what:literal: $file:tt, $environment:tt, $credential:tt) => {
         #[doc = concat!("The place of ", $what, ".")]
@@ -18,23 +19,23 @@ macro_rules! secret_setting {
         $visibility struct $name {
             #[doc = concat!("File that holds ", $what, ".")]
             #[serde(rename = $file, skip_serializing_if = "Option::is_none")]
-            #[schemars(with = "crate::base::value::FilePath")]
+            #[schemars(with = "jetsink_base::value::FilePath")]
             file: Option<String>,
             #[doc = concat!("Environment variable that holds ", $what, ".")]
             #[serde(rename = $environment, skip_serializing_if = "Option::is_none")]
-            #[schemars(with = "crate::base::value::VariableName")]
+            #[schemars(with = "jetsink_base::value::VariableName")]
             environment: Option<String>,
             #[doc = concat!("systemd credential that holds ", $what, ".")]
             #[serde(rename = $credential, skip_serializing_if = "Option::is_none")]
-            #[schemars(with = "crate::base::value::CredentialName")]
+            #[schemars(with = "jetsink_base::value::CredentialName")]
             credential: Option<String>,
         }
 
         impl $name {
             /// The place. `None`: it is not set.
             #[must_use]
-            $visibility fn source(&self) -> Option<$crate::base::secret::SecretSource> {
-                $crate::base::value::secret::source([&self.file, &self.environment, &self.credential])
+            $visibility fn source(&self) -> Option<$crate::secret::SecretSource> {
+                $crate::value::secret::source([&self.file, &self.environment, &self.credential])
             }
         }
 
@@ -47,12 +48,10 @@ macro_rules! secret_setting {
     };
 }
 
-pub(crate) use secret_setting;
-
-secret_setting! { pub(crate) Password, "the password": "password_file", "password_env", "password_credential" }
+secret_setting! { pub Password, "the password": "password_file", "password_env", "password_credential" }
 
 /// The place that is set: a file, an environment variable or a credential.
-pub(crate) fn source([file, variable, credential]: [&Option<String>; 3]) -> Option<SecretSource> {
+pub fn source([file, variable, credential]: [&Option<String>; 3]) -> Option<SecretSource> {
     let file = file.as_ref().map(|path| SecretSource::File(path.into()));
     file.or_else(|| variable.clone().map(SecretSource::Environment))
         .or_else(|| credential.clone().map(SecretSource::Credential))

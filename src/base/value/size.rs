@@ -65,7 +65,7 @@ impl ByteSize {
 /// The text is not a size, or the size is too large. The message does not quote the text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("it needs one number and a unit (B, KiB, MiB, GiB, TiB, kB, MB, GB, TB)")]
-pub(crate) struct SizeError;
+pub struct SizeError;
 
 /// Reads a size such as `8 MiB` or `1.5 GiB`, rounded down to whole bytes. Spaces can stand before the unit. `mib` and the `Mi` of
 /// Kubernetes are the same as `MiB`. `M` alone is refused: programs disagree about it. A number alone
@@ -73,7 +73,7 @@ pub(crate) struct SizeError;
 ///
 /// # Errors
 /// The text is not a size, or the size does not fit into 64 bits.
-pub(crate) fn parse(text: &str) -> Result<u64, SizeError> {
+pub fn parse(text: &str) -> Result<u64, SizeError> {
     let text = text.trim();
     let end = text.find(|character: char| !character.is_ascii_digit() && character != '.');
     let (number, unit) = text.split_at(end.unwrap_or(text.len()));
@@ -106,7 +106,7 @@ fn times(number: &str, unit: u64) -> Option<u64> {
 }
 
 /// Writes a size so that [`parse`] reads it back, in the largest unit that divides it.
-pub(crate) fn format(bytes: u64) -> String {
+pub fn format(bytes: u64) -> String {
     let (unit, length) = UNITS
         .iter()
         .find(|(_, length)| bytes != 0 && bytes.is_multiple_of(*length))

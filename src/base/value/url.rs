@@ -6,8 +6,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize, Serializer};
 
-pub(crate) use self::postgres::PostgresUrl;
-use crate::base::secret::REDACTED;
+pub use self::postgres::PostgresUrl;
+use crate::secret::REDACTED;
 
 /// The schemes whose path is a directory of a bucket.
 const BUCKETS: [&str; 3] = ["s3", "gs", "az"];
@@ -41,7 +41,7 @@ impl From<String> for Url {
 }
 
 /// Whether the URL of a webhook, or its path, can have a password or a token.
-pub(crate) fn may_have_secret(text: &str) -> bool {
+pub fn may_have_secret(text: &str) -> bool {
     /// A path segment of this length can be a token.
     const TOKEN_LENGTH: usize = 16;
     let url = url::Url::parse("http://localhost").and_then(|base| base.join(text));

@@ -1,9 +1,11 @@
 //! Keeps a repair from writing Parquet files that lack the typed columns of the other files.
 
+use jetsink_base::text::on_one_line;
+use jetsink_config::Settings;
+use jetsink_sinks_contract::ColumnDifferences;
+
 use super::CommandError;
-use crate::cli::output::{self, on_one_line};
-use crate::config::Settings;
-use crate::sinks::ColumnDifferences;
+use crate::output;
 
 /// Warns of each difference from the stored files.
 ///

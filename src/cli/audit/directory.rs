@@ -2,15 +2,16 @@
 
 use std::process::ExitCode;
 
+use jetsink_base::error::chain;
+use jetsink_base::text::{json_for_terminal, on_one_line};
+use jetsink_config::directory::Checked;
+use jetsink_operations::audit::AuditRequest;
 use serde_json::{Value, json};
 
 use super::print::Printer;
 use super::{Arguments, audit};
-use crate::base::error::chain;
-use crate::cli::output::{self, Format, json_for_terminal, on_one_line};
-use crate::cli::{Done, EXIT_CONFIG, block_on, directory};
-use crate::config::directory::Checked;
-use crate::operations::audit::AuditRequest;
+use crate::output::{self, Format};
+use crate::{Done, EXIT_CONFIG, block_on, directory};
 
 /// The result of one pipeline, in both formats.
 struct PipelineAudit {

@@ -3,15 +3,16 @@
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use jetsink_base::text::{counted, on_one_line};
+use jetsink_config::Settings;
+use jetsink_operations::audit::{AuditError, AuditRequest, FillPlan, FillReport};
+use jetsink_pipeline::changes::check_writer;
+use jetsink_sinks_contract::sql::catalog::{ColumnFallback, ExistingTable};
+
 use super::{Arguments, CLOSE_TIMEOUT, CommandError};
-use crate::base::text::{counted, on_one_line};
-use crate::cli::connect;
-use crate::cli::output::{self, Format};
-use crate::cli::progress::TerminalProgress;
-use crate::config::Settings;
-use crate::operations::audit::{AuditError, AuditRequest, FillPlan, FillReport};
-use crate::pipeline::changes::check_writer;
-use crate::sinks::table::catalog::{ColumnFallback, ExistingTable};
+use crate::connect;
+use crate::output::{self, Format};
+use crate::progress::TerminalProgress;
 
 pub(super) async fn run(
     arguments: &Arguments,
@@ -50,7 +51,7 @@ pub(super) async fn run(
     })
 }
 
-pub(in crate::cli) fn text(report: &FillReport) -> String {
+pub(crate) fn text(report: &FillReport) -> String {
     let mut text = format!("read {}", counted(report.messages, "message"));
     if report.rejected > 0 {
         text += &format!(", of which the pipeline rejects {}", report.rejected);
@@ -67,7 +68,7 @@ pub(in crate::cli) fn text(report: &FillReport) -> String {
 }
 
 /// Names the columns whose rows have a default in place of NULL, which no fill replaces.
-pub(in crate::cli) fn note_defaults(table: Option<&ExistingTable>, names: &[String]) {
+pub(crate) fn note_defaults(table: Option<&ExistingTable>, names: &[String]) {
     let columns = names.iter().filter_map(|name| table?.column(name));
     for column in columns.filter(|column| column.fallback == ColumnFallback::Default) {
         output::to_stderr(&format!(

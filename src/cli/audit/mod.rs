@@ -15,24 +15,26 @@ use std::time::Duration;
 
 use clap::{Arg, ArgGroup, Args};
 use futures_util::future::OptionFuture;
+use jetsink_base::error::chain;
+use jetsink_base::text::{on_one_line, quoted};
+use jetsink_config::Settings;
+use jetsink_operations::arguments::parse_range;
+use jetsink_operations::audit::{
+    AuditError, AuditReport, AuditRequest, Auditor, OtherDaemons, SinkReaders,
+};
+use jetsink_pipeline::changes::{Refusal, check_writer};
+use jetsink_sinks_contract::ReadBackError;
 
 use self::print::Printer;
 use self::run_flags::{FormatFlags, IgnoredFlags};
-use super::dlq::parse_range;
 use super::flags::PipelineFlags;
-use super::output::{on_one_line, quoted, to_stderr};
+use super::output::to_stderr;
 use super::partition::PartitionFlag;
 use super::progress::TerminalProgress;
 use super::{
     ConfigFile, Done, EXIT_CONFIG, EXIT_DATA, EXIT_UNAVAILABLE, block_on, connect, fail, help,
 };
-use crate::base::error::chain;
-use crate::config::Settings;
-use crate::operations::audit::{
-    AuditError, AuditReport, AuditRequest, Auditor, OtherDaemons, SinkReaders,
-};
-use crate::pipeline::changes::{Refusal, check_writer};
-use crate::sinks::ReadBackError;
+use crate::flags::{DraftChecks as _, Report as _};
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 

@@ -3,13 +3,13 @@
 use std::process::ExitCode;
 
 use indicatif::HumanCount;
+use jetsink_base::terminal::{Colours, Tone};
+use jetsink_base::text::{counted, on_one_line};
+use jetsink_operations::audit::{AuditOutcome, AuditReport, UncheckedCause};
 use roaring::RoaringTreemap;
 use serde_json::{Map, Value, json};
 
-use crate::base::terminal::{Colours, Tone};
-use crate::base::text::counted;
-use crate::cli::output::{self, Format, on_one_line};
-use crate::operations::audit::{AuditOutcome, AuditReport, UncheckedCause};
+use crate::output::{self, Format};
 
 /// The most ranges of sequences in a list, in text and in JSON.
 const TEXT_RANGES: usize = 50;

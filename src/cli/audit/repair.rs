@@ -1,11 +1,12 @@
 //! Shows what `--repair` would write, and asks the operator.
 
+use jetsink_base::text::{counted, on_one_line};
+use jetsink_config::Settings;
+use jetsink_operations::audit::{AuditOutcome, RepairPlan};
+use jetsink_operations::replay::order_warning;
+
 use super::CommandError;
-use crate::base::text::counted;
-use crate::cli::output::{self, on_one_line};
-use crate::config::Settings;
-use crate::operations::audit::{AuditOutcome, RepairPlan};
-use crate::operations::replay::order_warning;
+use crate::output;
 
 /// Returns whether the repair may run. A plan that writes nothing needs no response.
 pub(super) fn confirm(

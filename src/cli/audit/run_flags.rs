@@ -2,9 +2,9 @@
 
 use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser};
+use jetsink_sinks::setting_flags::FORMATS;
 
-use crate::cli::output::Format;
-use crate::sinks::setting_flags::FORMATS;
+use crate::output::Format;
 
 /// The values of `--format` that are for the report. Files of `text` cannot be audited anyway.
 const REPORT_FORMATS: [&str; 2] = ["text", "json"];

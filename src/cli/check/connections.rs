@@ -2,13 +2,14 @@
 
 use std::sync::Arc;
 
+use jetsink_base::error::chain;
+use jetsink_config::Settings;
+use jetsink_config::directory::uses_same_account;
+use jetsink_diagnostics::{Code, Finding};
+use jetsink_operations::capacity::ConnectionCount;
+
 use super::CLOSE_TIMEOUT;
-use crate::base::error::chain;
-use crate::cli::connect;
-use crate::config::Settings;
-use crate::config::directory::uses_same_account;
-use crate::diagnostics::{Code, Finding};
-use crate::operations::capacity::ConnectionCount;
+use crate::connect;
 
 /// The findings, each with the name of the first pipeline that it concerns.
 pub(super) async fn assess(mut pipelines: Vec<(&String, &Settings)>) -> Vec<(String, Finding)> {

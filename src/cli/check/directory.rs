@@ -5,6 +5,13 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
+use jetsink_base::error::chain;
+use jetsink_base::text::counted;
+use jetsink_config::Settings;
+use jetsink_config::directory::{Checked, ConfigDirectory, reads_same_stream};
+use jetsink_diagnostics::Finding;
+use jetsink_jetstream::preflight::overlap_on_work_queue;
+use jetsink_pipeline::memory::{Peak, in_mebibytes, of_messages, while_idle};
 use serde_json::{Map, Value};
 use tokio::time::sleep;
 
@@ -13,15 +20,8 @@ use super::{
     Arguments, AtServer, Faults, at_server, cannot_start, connections, uncovered, unwatched,
     warnings,
 };
-use crate::base::error::chain;
-use crate::base::text::counted;
-use crate::cli::output::{self, Format};
-use crate::cli::{Done, EXIT_CONFIG, block_on, directory, fail};
-use crate::config::Settings;
-use crate::config::directory::{Checked, ConfigDirectory, reads_same_stream};
-use crate::diagnostics::Finding;
-use crate::jetstream::preflight::overlap_on_work_queue;
-use crate::pipeline::memory::{Peak, in_mebibytes, of_messages, while_idle};
+use crate::output::{self, Format};
+use crate::{Done, EXIT_CONFIG, block_on, directory, fail};
 
 /// How many pipelines are checked at the server at once.
 pub(super) const CONCURRENCY: usize = 8;

@@ -17,35 +17,36 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{ArgGroup, Args};
+use jetsink_base::error::chain;
+use jetsink_base::terminal::{Colours, Tone, columns};
+use jetsink_base::text::counted;
+use jetsink_config::Settings;
+use jetsink_diagnostics::{Code, Finding, KnownCause, Level};
+use jetsink_jetstream::preflight::{FetchResult, For, describe_partitions, inspect, needed};
+use jetsink_nats::{
+    Connection, FactsReader, NatsError, advisory_subjects, find_capturing_stream, likely_streams,
+    try_permissions,
+};
+use jetsink_operations::audit::find_lost_commits;
+use jetsink_operations::trial;
+use jetsink_pipeline::changes::{self, DestinationState};
+use jetsink_pipeline::memory::Peak;
+use jetsink_pipeline::{
+    adapt_remedies, check_sink, filters_in_effect, plan, reach, review_loops, review_rules,
+};
+use jetsink_sinks_contract::DestinationCheck;
+use jetsink_stages::authenticity::{Authenticity, KeySettings};
+use jetsink_stages::encryption::EncryptionSettings;
+use jetsink_stages::policy::{Policy, PolicyRule, PolicySettings};
+use jetsink_stages::transform::TransformSettings;
+use jetsink_stages::{Gate, GateSettings};
 
 use self::summary::{Summary, exit_code, in_lines};
 use self::terminal::Screen;
 use super::flags::PipelineFlags;
-use super::output::Format;
-use super::{ConfigFile, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, fail, output};
-use crate::base::error::chain;
-use crate::base::terminal::{Colours, Tone, columns};
-use crate::base::text::counted;
-use crate::config::Settings;
-use crate::diagnostics::{Code, Finding, KnownCause, Level};
-use crate::jetstream::preflight::{FetchResult, For, describe_partitions, inspect, needed};
-use crate::nats::{
-    Connection, FactsReader, NatsError, advisory_subjects, find_capturing_stream, likely_streams,
-    try_permissions,
-};
-use crate::operations::audit::find_lost_commits;
-use crate::operations::trial;
-use crate::pipeline::changes::DestinationState;
-use crate::pipeline::memory::Peak;
-use crate::pipeline::{
-    adapt_remedies, changes, check_sink, filters_in_effect, plan, reach, review_loops, review_rules,
-};
-use crate::sinks::DestinationCheck;
-use crate::stages::authenticity::{Authenticity, KeySettings};
-use crate::stages::encryption::EncryptionSettings;
-use crate::stages::policy::{Policy, PolicyRule, PolicySettings};
-use crate::stages::transform::TransformSettings;
-use crate::stages::{Gate, GateSettings};
+use super::output::{self, Format};
+use super::{ConfigFile, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, fail};
+use crate::flags::DraftChecks as _;
 
 /// Deadline of one request. The server does not respond to a request that it denies, and the whole check should end soon.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);

@@ -1,13 +1,13 @@
 //! `jetsink check` for a configuration with partitions: checks each, and says what they share once.
 
 use futures_util::{StreamExt as _, stream};
+use jetsink_base::text::counted;
+use jetsink_config::Settings;
+use jetsink_diagnostics::{Code, Finding};
+use jetsink_pipeline::memory::{in_mebibytes, of_messages};
 
 use super::directory::CONCURRENCY;
 use super::{AtServer, at_server};
-use crate::base::text::counted;
-use crate::config::Settings;
-use crate::diagnostics::{Code, Finding};
-use crate::pipeline::memory::{in_mebibytes, of_messages};
 
 /// Each of these says something else for each partition.
 const NEVER_MERGED: [Code; 2] = [Code::DurableState, Code::PermissionMissing];

@@ -1,10 +1,10 @@
 //! The result of `jetsink check --connect`, as text, as JSON and as an exit code.
 
+use jetsink_base::text::{counted, on_one_line};
+use jetsink_diagnostics::{Code, Finding, Level};
 use serde_json::{Map, Value, json};
 
-use crate::base::text::{counted, on_one_line};
-use crate::cli::EXIT_CONFIG;
-use crate::diagnostics::{Code, Finding, Level};
+use crate::EXIT_CONFIG;
 
 /// There are warnings, and no refusals.
 const EXIT_WARNINGS: u8 = 2;

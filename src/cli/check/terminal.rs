@@ -1,9 +1,9 @@
 //! The findings of `jetsink check --connect` for a terminal: problems first, and no routine facts.
 
-use crate::base::terminal::{Colours, Tone, wrap};
-use crate::base::text::on_one_line;
-use crate::config::Settings;
-use crate::diagnostics::{Code, Finding, Level};
+use jetsink_base::terminal::{Colours, Tone, wrap};
+use jetsink_base::text::on_one_line;
+use jetsink_config::Settings;
+use jetsink_diagnostics::{Code, Finding, Level};
 
 /// Findings for information that often mean a mistake, or that a part was not checked.
 const WORTH_A_LOOK: [Code; 12] = [

@@ -8,29 +8,29 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::error::chain;
+use jetsink_base::input::expand_home;
+use jetsink_base::subject::SubjectPattern;
+use jetsink_base::text::on_one_line;
+use jetsink_config::Settings;
+use jetsink_config::directory::{is_generated, uses_same_account};
+use jetsink_diagnostics::{Code, Finding};
+use jetsink_nats::{Connection, NatsError};
+use jetsink_operations::setup::init::existing_files::{self, ExistingFile, ExistingFilesError};
+use jetsink_operations::setup::tables::coverage::Selection;
+use jetsink_operations::storable_streams::{self, StreamChoice};
+use jetsink_operations::subject_tables::TableSearchError;
 use tokio::time::timeout;
 
 use super::CLOSE_TIMEOUT;
-use crate::base::error::chain;
-use crate::base::input::expand_home;
-use crate::base::subject::SubjectPattern;
-use crate::base::text::on_one_line;
-use crate::cli::connect;
-use crate::config::Settings;
-use crate::config::directory::{is_generated, uses_same_account};
-use crate::diagnostics::{Code, Finding};
-use crate::nats::{Connection, NatsError};
-use crate::operations::setup::init::existing_files::{self, ExistingFile, ExistingFilesError};
-use crate::operations::setup::tables::coverage::Selection;
-use crate::operations::storable_streams::{self, StreamChoice};
-use crate::operations::subject_tables::TableSearchError;
+use crate::connect;
 
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(30);
 /// The finding has at most this many names.
 const MAX_NAMED: usize = 50;
 
 #[derive(Debug, thiserror::Error)]
-pub(in crate::cli) enum SearchError {
+pub(crate) enum SearchError {
     #[error(transparent)]
     Files(#[from] ExistingFilesError),
     #[error(transparent)]
@@ -79,7 +79,7 @@ pub(super) async fn in_directory(
 }
 
 /// The first names, and the number of the others.
-pub(in crate::cli) fn listed(mut uncovered: Vec<String>) -> String {
+pub(crate) fn listed(mut uncovered: Vec<String>) -> String {
     if uncovered.len() > MAX_NAMED {
         let rest = uncovered.split_off(MAX_NAMED);
         uncovered.push(format!("and {} more", rest.len()));
@@ -119,7 +119,7 @@ async fn search(
 }
 
 /// The subjects that a `--table '*'` has selected for this directory, and that no file covers.
-pub(in crate::cli) async fn subjects_without_table(
+pub(crate) async fn subjects_without_table(
     pipelines: &[(&String, &Settings)],
     path: &Path,
 ) -> Result<Vec<String>, SearchError> {

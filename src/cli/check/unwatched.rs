@@ -3,15 +3,16 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use jetsink_base::error::chain;
+use jetsink_config::Settings;
+use jetsink_config::directory::{ConfigDirectory, reads_same_stream};
+use jetsink_diagnostics::{Code, Finding};
+use jetsink_nats::NatsError;
+use jetsink_operations::watchable::{self, Suitability};
+
 use super::{CLOSE_TIMEOUT, REQUEST_TIMEOUT};
-use crate::base::error::chain;
-use crate::cli::connect;
-use crate::cli::init::is_turned_off;
-use crate::config::Settings;
-use crate::config::directory::{ConfigDirectory, reads_same_stream};
-use crate::diagnostics::{Code, Finding};
-use crate::nats::NatsError;
-use crate::operations::watchable::{self, Suitability};
+use crate::connect;
+use crate::init::is_turned_off;
 
 /// At most one finding for each watched stream, with the name of the stream's first watcher.
 pub(super) async fn in_directory<'a>(

@@ -6,14 +6,15 @@
 use std::path::Path;
 use std::process::ExitCode;
 
+use jetsink_base::input::Input;
+use jetsink_base::text::shell_word;
+use jetsink_config::{self as config, Environment, Settings};
+use jetsink_operations::arguments::ColumnFlag;
+use jetsink_operations::setup::columns::{AdditionPlan, ConfigEdit};
+
 use super::{Arguments, by_hand, extend_table, note};
-use crate::base::input::Input;
-use crate::base::text::shell_word;
-use crate::cli::flags::{CommandLine, EXIT_USAGE};
-use crate::cli::{CommandConnection, Done, EXIT_CONFIG, fail, output, refuse, report};
-use crate::config::{self, Environment, Settings};
-use crate::operations::arguments::ColumnFlag;
-use crate::operations::setup::columns::{AdditionPlan, ConfigEdit};
+use crate::flags::{CommandLine, EXIT_USAGE};
+use crate::{CommandConnection, Done, EXIT_CONFIG, fail, output, refuse, report};
 
 const NEEDS_FILE: &str =
     "--add changes a configuration; save the flags with jetsink init, and name that file with -c";

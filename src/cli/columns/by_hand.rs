@@ -1,9 +1,9 @@
 //! The steps that add a column where `jetsink columns --add` cannot.
 
-use crate::base::text::shell_word;
-use crate::config::Settings;
-use crate::operations::setup::columns::AdditionPlan;
-use crate::sinks::TableOutline;
+use jetsink_base::text::shell_word;
+use jetsink_config::Settings;
+use jetsink_operations::setup::columns::AdditionPlan;
+use jetsink_sinks_contract::TableOutline;
 
 const NO_FILL: &str = "Earlier rows get no values, because no row says which message it is from.";
 

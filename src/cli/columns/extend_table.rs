@@ -4,27 +4,28 @@
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 
+use jetsink_base::error::chain;
+use jetsink_base::text::{on_one_line, shell_word};
+use jetsink_config::Settings;
+use jetsink_message::envelope::SourceNames;
+use jetsink_message::proposal::column::ProposedColumn;
+use jetsink_nats::{NatsError, has_client};
+use jetsink_operations::arguments::ColumnFlag;
+use jetsink_operations::audit::{AuditError, AuditRequest, FillPlan, FillReport};
+use jetsink_operations::setup::columns::{AdditionError, AdditionPlan, ColumnProposer};
+use jetsink_pipeline::changes;
+use jetsink_sinks_contract::TableOutline;
+use jetsink_sinks_contract::sql::sink::PayloadUpdate;
+
 use super::note;
 use super::overview::{self, ColumnDetail};
-use crate::base::error::chain;
-use crate::base::text::{on_one_line, shell_word};
-use crate::cli::audit::fill;
-use crate::cli::progress::TerminalProgress;
-use crate::cli::{
+use crate::audit::fill;
+use crate::progress::TerminalProgress;
+use crate::{
     CommandConnection, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, fail, output, refuse, unavailable,
 };
-use crate::config::Settings;
-use crate::message::envelope::SourceNames;
-use crate::message::proposal::column::ProposedColumn;
-use crate::nats::{NatsError, has_client};
-use crate::operations::arguments::ColumnFlag;
-use crate::operations::audit::{AuditError, AuditRequest, FillPlan, FillReport};
-use crate::operations::setup::columns::{AdditionError, AdditionPlan, ColumnProposer};
-use crate::pipeline::changes;
-use crate::sinks::TableOutline;
-use crate::sinks::table::sql_sink::PayloadUpdate;
 
-pub(in crate::cli) fn plan(
+pub(crate) fn plan(
     server: &CommandConnection,
     settings: &Settings,
     fields: &[ColumnFlag],
@@ -45,7 +46,7 @@ pub(in crate::cli) fn plan(
 }
 
 /// Shows the plan. `will_ask` says that a person will be asked about it.
-pub(in crate::cli) fn show(
+pub(crate) fn show(
     plan: &AdditionPlan,
     settings: &Settings,
     will_ask: bool,
@@ -64,7 +65,7 @@ pub(in crate::cli) fn show(
 
 /// Refuses if the fill would write with settings that lose something of the durable's record.
 /// `extended` are the settings with the new lines.
-pub(in crate::cli) fn refuse_changes(
+pub(crate) fn refuse_changes(
     server: &CommandConnection,
     extended: &Settings,
 ) -> Result<(), ExitCode> {
@@ -76,7 +77,7 @@ pub(in crate::cli) fn refuse_changes(
 
 /// Records the new columns, so that flags without them are refused. If that fails, the next run of the
 /// file records them.
-pub(in crate::cli) fn record_columns(
+pub(crate) fn record_columns(
     server: &CommandConnection,
     extended: &Settings,
 ) -> Result<(), ExitCode> {
@@ -110,7 +111,7 @@ pub(super) fn durable_in_use(
 }
 
 /// Refuses while a daemon runs, because that daemon would go on storing NULL in the new columns.
-pub(in crate::cli) fn require_no_daemon(
+pub(crate) fn require_no_daemon(
     server: &CommandConnection,
     settings: &Settings,
 ) -> Result<(), ExitCode> {
@@ -125,10 +126,7 @@ pub(in crate::cli) fn require_no_daemon(
 }
 
 /// Gives the table the columns of the plan. `extended` are the settings with their lines.
-pub(in crate::cli) fn alter_table(
-    plan: &AdditionPlan,
-    extended: &Settings,
-) -> Result<(), ExitCode> {
+pub(crate) fn alter_table(plan: &AdditionPlan, extended: &Settings) -> Result<(), ExitCode> {
     let mut absent = plan.names();
     absent.retain(|name| !plan.is_in_table(name));
     let sink = extended.sink.abilities().sql.filter(|_| !absent.is_empty());
@@ -147,7 +145,7 @@ pub(in crate::cli) fn alter_table(
 
 /// Fills the existing rows, and says how to fill those whose messages are gone. Returns whether the
 /// columns have taken every value.
-pub(in crate::cli) fn fill_rows(
+pub(crate) fn fill_rows(
     server: &CommandConnection,
     plan: &AdditionPlan,
     extended: &Settings,

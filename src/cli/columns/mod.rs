@@ -15,21 +15,22 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{ArgGroup, Args};
+use jetsink_base::text::on_one_line;
+use jetsink_config::Settings;
+use jetsink_config::draft::Draft;
+use jetsink_diagnostics::LEDGER_STEPS;
+use jetsink_operations::arguments::ColumnFlag;
+use jetsink_operations::setup::columns::{
+    ColumnProposer, DEFAULT_SAMPLE_SIZE, Proposal, ProposalTrial, UnsuitableConfiguration,
+};
+use jetsink_operations::setup::flags::SurveyError;
 
 use super::flags::PipelineFlags;
 use super::{
     CommandConnection, ConfigFile, Done, EXIT_CONFIG, directory, fail, help, output, refuse,
     report, unavailable, with_connection,
 };
-use crate::base::text::on_one_line;
-use crate::config::Settings;
-use crate::config::draft::Draft;
-use crate::diagnostics::LEDGER_STEPS;
-use crate::operations::arguments::ColumnFlag;
-use crate::operations::setup::columns::{
-    ColumnProposer, DEFAULT_SAMPLE_SIZE, Proposal, ProposalTrial, UnsuitableConfiguration,
-};
-use crate::operations::setup::flags::SurveyError;
+use crate::flags::{DocumentChecks as _, DraftChecks as _, Report as _};
 
 /// Stands for the name of the sink in a proposal without a destination.
 const ANY_SINK: &str = "TYPE";

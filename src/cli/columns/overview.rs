@@ -2,26 +2,27 @@
 
 use std::process::ExitCode;
 
-use crate::base::terminal::shortened;
-use crate::base::text::on_one_line;
-use crate::cli::{refuse, unavailable, with_connection};
-use crate::config::Settings;
-use crate::message::proposal::column::ProposedColumn;
-use crate::operations::setup::columns::ColumnProposer;
-use crate::sinks::table::catalog::ExistingTable;
+use jetsink_base::terminal::shortened;
+use jetsink_base::text::on_one_line;
+use jetsink_config::Settings;
+use jetsink_message::proposal::column::ProposedColumn;
+use jetsink_operations::setup::columns::ColumnProposer;
+use jetsink_sinks_contract::sql::catalog::ExistingTable;
+
+use crate::{refuse, unavailable, with_connection};
 
 const MAX_EXAMPLE_WIDTH: usize = 40;
 
 /// What follows the name, the type and the source of each column.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(in crate::cli) enum ColumnDetail {
+pub(crate) enum ColumnDetail {
     /// A value of a message, which only a terminal may get, and the remark on the column.
     Example,
     Nothing,
 }
 
 /// Returns a line for each column. A column that the `table` has is shown with its type there.
-pub(in crate::cli) fn lines(
+pub(crate) fn lines(
     columns: &[ProposedColumn],
     table: Option<&ExistingTable>,
     detail: ColumnDetail,

@@ -14,23 +14,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
+use jetsink_base::error::chain;
+use jetsink_config::Settings;
+use jetsink_jetstream::api::ConsumerInfo;
+use jetsink_jetstream::preflight::refused_dry_run;
+use jetsink_nats::{
+    ApiError, Applied, Connection, ConsumerPlan, FactsReader, NatsError, Outcome, Reconciler,
+};
+use jetsink_pipeline::{changes, wanted_ack_pending};
 use serde::Deserialize as _;
 use serde_json::Value;
 
 use self::pipeline::Removal;
 use self::print::Printer;
 use super::flags::{EXIT_USAGE, PipelineFlags};
-use super::output::Format;
+use super::output::{self, Format};
 use super::partition::PartitionFlag;
-use super::{ConfigFile, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, fail, help, output};
-use crate::base::error::chain;
-use crate::config::Settings;
-use crate::jetstream::api::ConsumerInfo;
-use crate::jetstream::preflight::refused_dry_run;
-use crate::nats::{
-    ApiError, Applied, Connection, ConsumerPlan, FactsReader, NatsError, Outcome, Reconciler,
-};
-use crate::pipeline::{changes, wanted_ack_pending};
+use super::{ConfigFile, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, fail, help};
+use crate::flags::{DocumentChecks as _, Report as _};
 
 /// Changes are pending.
 const EXIT_PENDING: u8 = 2;
@@ -191,7 +192,7 @@ impl Durable {
         if plan.is_done() {
             return Ok(plan);
         }
-        let configured = crate::pipeline::plan(&self.settings);
+        let configured = jetsink_pipeline::plan(&self.settings);
         let mut refusals = reader.refusals(&configured, &plan).await;
         // `apply` needs no dry run: it gets the server's refusal itself, which has an exit code of its own.
         if matches!(command, Command::Plan(_))

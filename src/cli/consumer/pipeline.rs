@@ -1,11 +1,11 @@
 //! What `jetsink consumer show` says beyond the server's response: the record of the pipeline, and
 //! the commands that remove the pipeline from the server.
 
-use crate::base::text::{counted, on_one_line, shell_word};
-use crate::config::Settings;
-use crate::jetstream::api::{ConsumerInfo, StreamInfo};
-use crate::nats::{FactsReader, advisory_subjects};
-use crate::pipeline::changes::{PipelineRecord, describe_hidden, describe_subjects};
+use jetsink_base::text::{counted, on_one_line, shell_word};
+use jetsink_config::Settings;
+use jetsink_jetstream::api::{ConsumerInfo, StreamInfo};
+use jetsink_nats::{FactsReader, advisory_subjects};
+use jetsink_pipeline::changes::{PipelineRecord, describe_hidden, describe_subjects};
 
 /// How to remove the server's objects of one pipeline. jetsink runs none of these commands.
 #[derive(Debug, Default)]

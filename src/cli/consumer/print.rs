@@ -2,16 +2,16 @@
 
 use std::process::ExitCode;
 
+use jetsink_base::text::counted;
+use jetsink_jetstream::api::{ConsumerInfo, RECORD_KEY};
+use jetsink_nats::{
+    Applied, ConsumerPlan, ConsumerSettings, Outcome, Verdict, in_words, named_fields,
+};
+use jetsink_pipeline::changes::PipelineRecord;
 use serde_json::{Map, Value, json};
 
 use super::pipeline::{Removal, describe_record};
-use crate::base::text::counted;
-use crate::cli::output::{self, Format};
-use crate::jetstream::api::{ConsumerInfo, RECORD_KEY};
-use crate::nats::{
-    Applied, ConsumerPlan, ConsumerSettings, Outcome, Verdict, in_words, named_fields,
-};
-use crate::pipeline::changes::PipelineRecord;
+use crate::output::{self, Format};
 
 /// Prints the results for one durable, or for those of all partitions.
 pub(super) struct Printer {

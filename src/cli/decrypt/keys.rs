@@ -4,13 +4,12 @@
 use std::path::Path;
 
 use clap::{Arg, Args};
-
-use crate::base::error::chain;
-use crate::base::secret::SecretSource;
-use crate::stages::encryption::{Decryptor, PrivateKey};
+use jetsink_base::error::chain;
+use jetsink_base::secret::SecretSource;
+use jetsink_stages::encryption::{Decryptor, PrivateKey};
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct Keys {
+pub(crate) struct Keys {
     /// A private or shared key that decrypts payloads; can be repeated. With ID=, the key is used only for envelopes with that key id
     #[arg(long = "key-file", value_name = "[ID=]FILE")]
     keys: Vec<String>,
@@ -18,12 +17,12 @@ pub(in crate::cli) struct Keys {
 
 impl Keys {
     /// For `#[command(mut_arg("keys", …))]`.
-    pub(in crate::cli) fn with_short_name(flag: Arg) -> Arg {
+    pub(crate) fn with_short_name(flag: Arg) -> Arg {
         flag.visible_alias("key")
     }
 
     /// Reads the keys, or says which of them cannot be used.
-    pub(in crate::cli) fn read(&self) -> Result<Decryptor, String> {
+    pub(crate) fn read(&self) -> Result<Decryptor, String> {
         let mut decryptor = Decryptor::default();
         for argument in &self.keys {
             let (key_id, file) = match argument.split_once('=') {

@@ -5,12 +5,11 @@ use std::ops::RangeInclusive;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-
-use crate::base::clock::Timestamp;
-use crate::base::json;
-use crate::message::record::payload::PayloadWriter;
-use crate::message::record::{JsonBody, PayloadMode};
-use crate::stages::encryption::{DecryptError, Decryptor, MessageName, is_envelope};
+use jetsink_base::clock::Timestamp;
+use jetsink_base::json;
+use jetsink_message::record::payload::PayloadWriter;
+use jetsink_message::record::{JsonBody, PayloadMode};
+use jetsink_stages::encryption::{DecryptError, Decryptor, MessageName, is_envelope};
 
 /// The fields of records and of dead letters that have the payload.
 const BODY_FIELDS: [&str; 2] = ["payload", "payload_sealed"];

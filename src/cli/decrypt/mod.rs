@@ -9,13 +9,13 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
+use jetsink_base::input::{Input, InputError};
+use jetsink_base::text::counted;
 
 use self::indented::{Joiner, Numbered};
 pub(super) use self::keys::Keys;
 use self::line::{Filter, Found};
 use super::{Done, EXIT_DATA, fail, output};
-use crate::base::input::{Input, InputError};
-use crate::base::text::counted;
 
 /// A payload of 64 MiB, the most that a server accepts, in base64 twice.
 const MAX_LINE_BYTES: u64 = 128 << 20;

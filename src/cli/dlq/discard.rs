@@ -4,20 +4,20 @@ use std::path::PathBuf;
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
+use jetsink_base::text::shell_word;
+use jetsink_operations::dead_letters::discard::{DiscardCounts, DiscardReport, DiscardRequest};
+use jetsink_operations::dead_letters::durables::CountsByDurable;
+use jetsink_operations::dead_letters::session::DlqSession;
 use tokio::signal::ctrl_c;
 
 use super::selection::{Change, ask};
 use super::target::Target;
 use super::{Failure, Terminal, close};
-use crate::cli::decrypt::Keys;
-use crate::cli::flags::shell_word;
-use crate::cli::output;
-use crate::operations::dead_letters::discard::{DiscardCounts, DiscardReport, DiscardRequest};
-use crate::operations::dead_letters::durables::CountsByDurable;
-use crate::operations::dead_letters::session::DlqSession;
+use crate::decrypt::Keys;
+use crate::output;
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct Arguments {
+pub(crate) struct Arguments {
     /// The reason for discarding the dead letters; recorded in each audit line
     #[arg(long = "because", value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     because: String,

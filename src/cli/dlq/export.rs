@@ -3,16 +3,16 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use jetsink_base::text::counted;
+use jetsink_operations::dead_letters::export::{export, export_to_file};
 
 use super::selection::ChosenFlags;
 use super::target::Target;
 use super::{Failure, Terminal, close};
-use crate::base::text::counted;
-use crate::cli::decrypt::Keys;
-use crate::operations::dead_letters::export::{export, export_to_file};
+use crate::decrypt::Keys;
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct Arguments {
+pub(crate) struct Arguments {
     /// Write to this new file instead of standard output; the file is synced at the end
     #[arg(short = 'o', long, value_name = "FILE")]
     output: Option<PathBuf>,

@@ -3,19 +3,19 @@
 use std::path::PathBuf;
 
 use clap::Args;
-
-use super::target::Target;
-use super::{Failure, Terminal, close};
-use crate::base::input::Input;
-use crate::base::text::counted;
-use crate::cli::output;
-use crate::operations::arguments::parse_publish_subject;
-use crate::operations::dead_letters::import::{
+use jetsink_base::input::Input;
+use jetsink_base::text::counted;
+use jetsink_operations::arguments::parse_publish_subject;
+use jetsink_operations::dead_letters::import::{
     ImportReport, ImportRequest, MAX_LINE_BYTES, unreadable,
 };
 
+use super::target::Target;
+use super::{Failure, Terminal, close};
+use crate::output;
+
 #[derive(Debug, Args)]
-pub(in crate::cli) struct Arguments {
+pub(crate) struct Arguments {
     /// A file that `dlq export` wrote; by default, or with `-`, standard input
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,

@@ -5,19 +5,21 @@ use std::io::Write as _;
 use std::time::Duration;
 
 use clap::Args;
+use jetsink_base::subject::SubjectPattern;
+use jetsink_base::value::duration::parse as parse_duration;
+use jetsink_base::value::size::parse as parse_size;
+use jetsink_config::Settings;
+use jetsink_nats::FactsReader;
+use jetsink_operations::dead_letters::DlqError;
+use jetsink_operations::dead_letters::pipelines::KnownPipeline;
+use jetsink_operations::dead_letters::provision::{ProvisionEvent, ProvisionRequest};
 
 use super::target::Target;
 use super::{CLOSE_TIMEOUT, Failure};
-use crate::base::subject::SubjectPattern;
-use crate::cli::output;
-use crate::config::{Settings, parse_duration, parse_size};
-use crate::nats::FactsReader;
-use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::pipelines::KnownPipeline;
-use crate::operations::dead_letters::provision::{ProvisionEvent, ProvisionRequest};
+use crate::output;
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct Arguments {
+pub(crate) struct Arguments {
     /// A subject to capture; by default dead_letter.subject of the configuration
     #[arg(long, value_name = "SUBJECT", value_parser = SubjectPattern::parse)]
     subject: Vec<SubjectPattern>,

@@ -3,23 +3,23 @@
 use std::io::IsTerminal as _;
 
 use clap::Args;
+use jetsink_operations::dead_letters::durables::CountsByDurable;
+use jetsink_operations::dead_letters::reader::newest_first;
 
 use super::print::Layout;
 use super::selection::SelectionFlags;
 use super::source_stream::refuse_source_stream;
 use super::target::Target;
 use super::{Failure, Terminal, close};
-use crate::cli::decrypt::Keys;
-use crate::cli::output::Format;
-use crate::operations::dead_letters::durables::CountsByDurable;
-use crate::operations::dead_letters::reader::newest_first;
+use crate::decrypt::Keys;
+use crate::output::Format;
 
 /// Dead letters that are listed on a terminal without `--limit`. The newest come first, and more lines would push them out of
 /// sight.
 const TERMINAL_LIMIT: u64 = 100;
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct Arguments {
+pub(crate) struct Arguments {
     /// The output format
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,

@@ -34,14 +34,13 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Subcommand;
+use jetsink_base::error::chain;
+use jetsink_nats::NatsError;
+use jetsink_operations::dead_letters::DlqError;
+use jetsink_operations::dead_letters::session::DlqSession;
 
 pub(super) use self::terminal::Terminal;
 use super::{Done, EXIT_CONFIG, EXIT_UNAVAILABLE, fail};
-use crate::base::error::chain;
-use crate::nats::NatsError;
-pub(super) use crate::operations::arguments::parse_range;
-use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::session::DlqSession;
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 

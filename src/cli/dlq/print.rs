@@ -1,12 +1,12 @@
 //! Formats dead letters as a table or as JSON.
 
+use jetsink_base::reason::ReasonCode;
+use jetsink_base::terminal::{self, USUAL_COLUMNS, shortened};
+use jetsink_base::text::{json_for_terminal, on_one_line};
+use jetsink_operations::dead_letters::letter::Letter;
 use serde_json::Value;
 
-use crate::base::reason::ReasonCode;
-use crate::base::terminal::{self, USUAL_COLUMNS, shortened};
-use crate::base::text::{json_for_terminal, on_one_line};
-use crate::cli::output::Format;
-use crate::operations::dead_letters::letter::Letter;
+use crate::output::Format;
 
 /// Columns that the wide table needs, with a short subject.
 const WIDE_COLUMNS: usize = 148;

@@ -4,6 +4,20 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use jetsink_base::input::Input;
+use jetsink_base::text::on_one_line;
+use jetsink_base::value::duration::parse as parse_duration;
+use jetsink_delivery::Rejection;
+use jetsink_operations::arguments::parse_publish_subject;
+use jetsink_operations::dead_letters::KeepReason;
+use jetsink_operations::dead_letters::letter::Letter;
+use jetsink_operations::dead_letters::selection::ChosenLetters;
+use jetsink_operations::dead_letters::session::DlqSession;
+use jetsink_operations::redrive::{
+    DEFAULT_MAX_REDRIVES, DirectRedrive, FailedLetters, Locking, PayloadEdit, PublishOptions,
+    RedriveCounts, RedriveDestination, RedrivePlan, RedriveReport, RedriveRequest, RedriveRoute,
+    RemainingLetters, Safety, VerdictCounts,
+};
 use serde::Serialize;
 use serde_json::json;
 
@@ -11,24 +25,10 @@ use super::print::json_line;
 use super::selection::{Change, ask};
 use super::target::Target;
 use super::{Failure, Terminal, close, resume};
-use crate::base::input::Input;
-use crate::base::text::on_one_line;
-use crate::cli::decrypt::Keys;
-use crate::cli::interrupt::Interrupts;
-use crate::cli::output::Format;
-use crate::cli::partition::PartitionFlag;
-use crate::config::parse_duration;
-use crate::delivery::Rejection;
-use crate::operations::arguments::parse_publish_subject;
-use crate::operations::dead_letters::KeepReason;
-use crate::operations::dead_letters::letter::Letter;
-use crate::operations::dead_letters::selection::ChosenLetters;
-use crate::operations::dead_letters::session::DlqSession;
-use crate::operations::redrive::{
-    DEFAULT_MAX_REDRIVES, DirectRedrive, FailedLetters, Locking, PayloadEdit, PublishOptions,
-    RedriveCounts, RedriveDestination, RedrivePlan, RedriveReport, RedriveRequest, RedriveRoute,
-    RemainingLetters, Safety, VerdictCounts,
-};
+use crate::decrypt::Keys;
+use crate::interrupt::Interrupts;
+use crate::output::Format;
+use crate::partition::PartitionFlag;
 
 /// No server accepts a larger message.
 const MAX_PAYLOAD_BYTES: u64 = 64 << 20;
@@ -40,7 +40,7 @@ const NEW_KEY_HINT: &str = "if the API only repeats an old error for each Idempo
     in place of --through-pipeline";
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct Arguments {
+pub(crate) struct Arguments {
     /// Publish to this subject instead of the original's
     #[arg(long, value_name = "SUBJECT", value_parser = parse_publish_subject)]
     to: Option<String>,

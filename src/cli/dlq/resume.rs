@@ -1,9 +1,10 @@
 //! Builds the commands that continue a redrive which has left letters.
 
-use crate::cli::flags::CommandLine;
-use crate::operations::dead_letters::selection::LetterSelection;
-use crate::operations::dead_letters::session::DlqSession;
-use crate::operations::redrive::{DirectRedrive, FailedLetters, ResumePoint};
+use jetsink_operations::dead_letters::selection::LetterSelection;
+use jetsink_operations::dead_letters::session::DlqSession;
+use jetsink_operations::redrive::{DirectRedrive, FailedLetters, ResumePoint};
+
+use crate::flags::CommandLine;
 
 const AFTER_OUTAGE: &str = "when the destination takes messages again";
 /// The flags that `--through-pipeline` does not take.

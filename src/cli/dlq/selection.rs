@@ -4,20 +4,20 @@ use std::ops::RangeInclusive;
 
 use clap::Args;
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser};
-
-use super::Failure;
-use crate::base::clock::Timestamp;
-use crate::base::reason::Stage;
-use crate::base::subject::SubjectPattern;
-use crate::base::text::counted;
-use crate::cli::{heading, output};
-use crate::message::expression::Expression;
-use crate::operations::arguments::{
+use jetsink_base::clock::Timestamp;
+use jetsink_base::reason::Stage;
+use jetsink_base::subject::SubjectPattern;
+use jetsink_base::text::counted;
+use jetsink_message::expression::Expression;
+use jetsink_operations::arguments::{
     parse_expression, parse_header, parse_range, parse_reason, parse_time,
 };
-use crate::operations::dead_letters::durables::CountsByDurable;
-use crate::operations::dead_letters::selection::{ChosenLetters, LetterSelection};
-use crate::operations::dead_letters::session::DlqSession;
+use jetsink_operations::dead_letters::durables::CountsByDurable;
+use jetsink_operations::dead_letters::selection::{ChosenLetters, LetterSelection};
+use jetsink_operations::dead_letters::session::DlqSession;
+
+use super::Failure;
+use crate::{heading, output};
 
 /// Which dead letters. All flags must match; of one flag with several values, one value
 #[derive(Clone, Debug, Args)]

@@ -5,21 +5,21 @@ use std::io::{IsTerminal as _, Write as _};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use clap::Args;
+use jetsink_base::json::strict;
+use jetsink_base::text::{counted, lines_for_terminal, on_one_line};
+use jetsink_dead_letter::Recovered;
+use jetsink_message::envelope::Headers;
+use jetsink_operations::dead_letters::letter::Letter;
+use jetsink_operations::dead_letters::original::NEEDS_KEY;
+use jetsink_operations::dead_letters::reader::letter_at;
+use jetsink_operations::dead_letters::{DlqError, KeepReason, separate_kept};
 use serde_json::Value;
 
 use super::print::json_line;
 use super::target::Target;
 use super::{Failure, Terminal, close};
-use crate::base::json::strict;
-use crate::base::text::{counted, lines_for_terminal, on_one_line};
-use crate::cli::decrypt::Keys;
-use crate::cli::output::Format;
-use crate::dead_letter::Recovered;
-use crate::message::envelope::Headers;
-use crate::operations::dead_letters::letter::Letter;
-use crate::operations::dead_letters::original::NEEDS_KEY;
-use crate::operations::dead_letters::reader::letter_at;
-use crate::operations::dead_letters::{DlqError, KeepReason, separate_kept};
+use crate::decrypt::Keys;
+use crate::output::Format;
 
 /// Bytes of a payload that are shown. `--raw` writes all of them.
 const SHOWN_BYTES: usize = 4 << 10;
@@ -52,7 +52,7 @@ const DETAILS: [&str; 8] = [
 
 #[derive(Debug, Args)]
 #[command(mut_arg("keys", Keys::with_short_name))]
-pub(in crate::cli) struct Arguments {
+pub(crate) struct Arguments {
     /// Sequence of the dead letter in its stream; for a multipart dead letter, the sequence of any
     /// part
     #[arg(value_name = "SEQ")]

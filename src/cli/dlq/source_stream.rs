@@ -1,12 +1,13 @@
 //! In other commands `--stream` names the source stream, so users often give that to `jetsink dlq`.
 
+use jetsink_base::text::{on_one_line, shell_word};
+use jetsink_dead_letter::{is_newer, summarise};
+use jetsink_nats::find_capturing_stream;
+use jetsink_operations::dead_letters::reader::ReadTally;
+use jetsink_operations::dead_letters::session::DlqSession;
+
 use super::Failure;
-use crate::base::text::{on_one_line, shell_word};
-use crate::cli::flags::usual_dead_letter_subject;
-use crate::dead_letter::{is_newer, summarise};
-use crate::nats::find_capturing_stream;
-use crate::operations::dead_letters::reader::ReadTally;
-use crate::operations::dead_letters::session::DlqSession;
+use crate::flags::usual_dead_letter_subject;
 
 /// Returns a note with the right command, if the stream seems to be a source: its oldest message is
 /// no dead letter, and another stream captures the usual subject of its dead letters.

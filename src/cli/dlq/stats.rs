@@ -1,6 +1,12 @@
 //! `jetsink dlq stats`.
 
 use clap::Args;
+use jetsink_base::clock::Timestamp;
+use jetsink_base::text::{counted, on_one_line};
+use jetsink_operations::dead_letters::frequent::{CountBounds, FrequentValues};
+use jetsink_operations::dead_letters::reader::ReadTally;
+use jetsink_operations::dead_letters::stats::Stats;
+use jetsink_operations::progress::ProgressReporter as _;
 use serde_json::{Map, Value, json};
 
 use super::print::json_line;
@@ -8,18 +14,11 @@ use super::selection::SelectionFlags;
 use super::source_stream::refuse_source_stream;
 use super::target::Target;
 use super::{Failure, Terminal, close};
-use crate::base::clock::Timestamp;
-use crate::base::text::counted;
-use crate::base::text::on_one_line;
-use crate::cli::decrypt::Keys;
-use crate::cli::output::Format;
-use crate::operations::dead_letters::frequent::{CountBounds, FrequentValues};
-use crate::operations::dead_letters::reader::ReadTally;
-use crate::operations::dead_letters::stats::Stats;
-use crate::operations::progress::ProgressReporter as _;
+use crate::decrypt::Keys;
+use crate::output::Format;
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct Arguments {
+pub(crate) struct Arguments {
     /// The output format
     #[arg(long, value_enum, default_value_t = Format::Text)]
     format: Format,

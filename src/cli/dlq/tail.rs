@@ -4,20 +4,20 @@ use std::io;
 
 use clap::Args;
 use futures_util::future::try_join_all;
+use jetsink_base::text::on_one_line;
+use jetsink_operations::dead_letters::follow::follow;
+use jetsink_operations::dead_letters::letter::Letter;
+use jetsink_operations::dead_letters::reader::{newest_first, skipped_newer};
 
 use super::print::Layout;
 use super::selection::SelectionFlags;
 use super::target::Target;
 use super::{Failure, Terminal, close};
-use crate::base::text::on_one_line;
-use crate::cli::decrypt::Keys;
-use crate::cli::output::Format;
-use crate::operations::dead_letters::follow::follow;
-use crate::operations::dead_letters::letter::Letter;
-use crate::operations::dead_letters::reader::{newest_first, skipped_newer};
+use crate::decrypt::Keys;
+use crate::output::Format;
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct Arguments {
+pub(crate) struct Arguments {
     /// How many existing dead letters to show; 0 for new ones only
     #[arg(short = 'n', long, value_name = "N", default_value_t = 10)]
     last: u64,

@@ -6,17 +6,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Arg, Args};
+use jetsink_config::Settings;
+use jetsink_nats::{Connection, NatsError, Observer};
+use jetsink_operations::arguments::parse_literal_tokens;
+use jetsink_operations::dead_letters::pipelines::KnownPipelines;
+use jetsink_operations::dead_letters::session::{DlqSession, find_stream, find_streams};
 use parking_lot::Mutex;
 
 use super::{CLOSE_TIMEOUT, Failure, Terminal, source_stream};
-use crate::cli::connection::{ConnectionFlags, ConnectionFlagsError};
-use crate::cli::decrypt::Keys;
-use crate::cli::{ConfigFile, DEFAULT_CONFIG, directory, output};
-use crate::config::Settings;
-use crate::nats::{Connection, NatsError, Observer};
-use crate::operations::arguments::parse_literal_tokens;
-use crate::operations::dead_letters::pipelines::KnownPipelines;
-use crate::operations::dead_letters::session::{DlqSession, find_stream, find_streams};
+use crate::connection::{ConnectionFlags, ConnectionFlagsError};
+use crate::decrypt::Keys;
+use crate::{ConfigFile, DEFAULT_CONFIG, directory, output};
 
 const MAX_REPORTED_DENIALS: usize = 8;
 
@@ -141,7 +141,7 @@ impl Target {
     ) -> Result<(Connection, Duration), Failure> {
         let observer = Arc::new(Denials::default());
         if let Some(settings) = settings {
-            let connection = crate::cli::connect(settings, "dlq", observer).await?;
+            let connection = crate::connect(settings, "dlq", observer).await?;
             return Ok((connection, settings.connection.request_timeout));
         }
         let by_flags = self

@@ -4,15 +4,15 @@ use std::io::{self, BufWriter, IsTerminal as _, Stdout, Write as _};
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::text::on_one_line;
+use jetsink_operations::dead_letters::session::Reporter;
+use jetsink_operations::progress::ProgressReporter;
 use parking_lot::Mutex;
 use rustix::fs::{FileType, fstat};
 use tokio::time::Instant;
 
-use crate::base::text::on_one_line;
-use crate::cli::output::try_to_stderr;
-use crate::cli::progress::Progress as Bar;
-use crate::operations::dead_letters::session::Reporter;
-use crate::operations::progress::ProgressReporter;
+use crate::output::try_to_stderr;
+use crate::progress::Progress as Bar;
 
 /// A phase that takes less time shows no progress.
 const PROGRESS_DELAY: Duration = Duration::from_secs(1);
@@ -22,7 +22,7 @@ const MAX_NOTES: usize = 20;
 
 /// Writes the result to standard output, and notes and progress to standard error. Both may go to
 /// one terminal, so the progress line is hidden while anything else is written.
-pub(in crate::cli) struct Terminal(Mutex<Screen>);
+pub(crate) struct Terminal(Mutex<Screen>);
 
 struct Screen {
     /// Dropped first, so that the progress line is erased before the rest of the response is written.
@@ -47,7 +47,7 @@ struct Phase {
 }
 
 impl Terminal {
-    pub(in crate::cli) fn shared() -> Arc<Self> {
+    pub(crate) fn shared() -> Arc<Self> {
         // Behind a pipe, a pager may use the terminal.
         let is_pipe = fstat(io::stdout())
             .is_ok_and(|stdout| FileType::from_raw_mode(stdout.st_mode) == FileType::Fifo);

@@ -6,24 +6,24 @@ use std::time::Duration;
 
 use clap::Args;
 use futures_util::future::try_join_all;
+use jetsink_console::{Options, Server};
+use jetsink_operations::dead_letters::discard::open_audit_file;
+use jetsink_operations::redrive::longest_write_timeout;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::target::Target;
 use super::{Failure, Terminal, close};
-use crate::cli::decrypt::Keys;
-use crate::cli::interrupt::SAME_SIGNAL_WINDOW;
-use crate::cli::output::try_to_stderr;
-use crate::console::{Options, Server};
-use crate::operations::dead_letters::discard::open_audit_file;
-use crate::operations::redrive::longest_write_timeout;
+use crate::decrypt::Keys;
+use crate::interrupt::SAME_SIGNAL_WINDOW;
+use crate::output::try_to_stderr;
 
 /// How long a stop waits for a redrive or discard, beyond the timeout of the writes in flight.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Args)]
 #[command(mut_arg("keys", Keys::with_short_name))]
-pub(in crate::cli) struct Arguments {
+pub(crate) struct Arguments {
     /// A loopback address; port 0 takes a free port
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:0", value_parser = loopback)]
     listen: SocketAddr,

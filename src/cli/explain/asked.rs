@@ -1,11 +1,11 @@
 //! What rules ask for.
 
+use jetsink_config::Effective;
+use jetsink_operations::finding::FindingReport;
+use jetsink_stages::policy::Policy;
 use serde_json::{Value, json};
 
 use super::Rule;
-use crate::config::Effective;
-use crate::operations::finding::FindingReport;
-use crate::stages::policy::Policy;
 
 /// What happens to a subject that no rule covers.
 pub(super) fn unmatched(allowed: bool) -> String {

@@ -1,11 +1,10 @@
 //! The part of `jetsink explain` about encryption. It reads no key.
 
+use jetsink_base::text::on_one_line;
+use jetsink_message::record::Record;
+use jetsink_stages::GateSettings;
+use jetsink_stages::explain::encrypt_for_nobody;
 use serde::Serialize;
-
-use crate::cli::output::on_one_line;
-use crate::message::record::Record;
-use crate::stages::GateSettings;
-use crate::stages::explain::encrypt_for_nobody;
 
 /// What encryption does with the message.
 #[derive(Serialize)]

@@ -2,10 +2,9 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use jetsink_base::text::lines_for_terminal;
+use jetsink_sinks_contract::SinkInput;
 use serde_json::{Value, json};
-
-use crate::base::text::lines_for_terminal;
-use crate::sinks::SinkInput;
 
 /// The width of the labels.
 const INDENT: usize = 16;

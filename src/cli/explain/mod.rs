@@ -9,21 +9,21 @@ mod transform;
 mod verdict;
 
 use clap::{ArgGroup, Args};
+use jetsink_base::text::{counted, on_one_line};
+use jetsink_config::{Effective, Loaded, Settings};
+use jetsink_message::envelope::{Envelope, SourceNames};
+use jetsink_message::record::Record;
+use jetsink_operations::finding::FindingReport;
+use jetsink_sinks_contract::TableRows;
+use jetsink_stages::explain::{Explanation, Origin, SignatureRuleFound, explain};
 use serde::Serialize;
 use serde_json::{Value, json};
 
 pub(super) use self::verdict::Verdict;
 use super::flags::OfflineFlags;
 use super::message::{MessageArguments, WithoutPayload};
-use super::output::{self, Format, on_one_line};
+use super::output::{self, Format};
 use super::{ConfigFile, Done, refuse_input};
-use crate::base::text::counted;
-use crate::config::{Effective, Loaded, Settings};
-use crate::message::envelope::{Envelope, SourceNames};
-use crate::message::record::Record;
-use crate::operations::finding::FindingReport;
-use crate::sinks::TableRows;
-use crate::stages::explain::{Explanation, Origin, SignatureRuleFound, explain};
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("what").required(true).args(["subject", "message"]))]

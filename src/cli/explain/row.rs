@@ -1,7 +1,7 @@
 //! The rows of a table, as `explain` shows it.
 
-use crate::cli::output::on_one_line;
-use crate::sinks::RowValue;
+use jetsink_base::text::on_one_line;
+use jetsink_sinks_contract::RowValue;
 
 /// Longer values are cut. `--format json` has them whole.
 const MAX_CHARACTERS: usize = 100;

@@ -2,16 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use jetsink_base::secret::{REDACTED, names_credential, without_credentials};
+use jetsink_base::text::on_one_line;
+use jetsink_delivery::{Effect, Verdict};
+use jetsink_message::record::Record;
+use jetsink_operations::finding::FindingReport;
+use jetsink_stages::GateSettings;
+use jetsink_stages::explain::explain_transform;
+use jetsink_stages::transform::StepReport;
 use serde::Serialize;
-
-use crate::base::secret::{REDACTED, names_credential, without_credentials};
-use crate::cli::output::on_one_line;
-use crate::delivery::{Effect, Verdict};
-use crate::message::record::Record;
-use crate::operations::finding::FindingReport;
-use crate::stages::GateSettings;
-use crate::stages::explain::explain_transform;
-use crate::stages::transform::StepReport;
 
 /// What the transform alone does with the message.
 #[derive(Serialize)]

@@ -1,17 +1,18 @@
 //! The end of `explain`, which `run --dry-run` prints too: the verdict on a message, what follows from
 //! it, and what the destination gets.
 
+use jetsink_base::text::on_one_line;
+use jetsink_config::Settings;
+use jetsink_dead_letter::Format as LetterFormat;
+use jetsink_message::envelope::Envelope;
+use jetsink_operations::finding::{FindingOutcome, FindingReport};
+use jetsink_operations::preview::{PreviewKeys, PreviewStages, Previewer};
+use jetsink_sinks_contract::{SinkInput, TableRows};
+
 use super::{input, row};
-use crate::cli::output::on_one_line;
-use crate::config::Settings;
-use crate::dead_letter::Format as LetterFormat;
-use crate::message::envelope::Envelope;
-use crate::operations::finding::{FindingOutcome, FindingReport};
-use crate::operations::preview::{PreviewKeys, PreviewStages, Previewer};
-use crate::sinks::{SinkInput, TableRows};
 
 /// The result of all stages and of the sink's settings.
-pub(in crate::cli) struct Verdict {
+pub(crate) struct Verdict {
     pub(super) finding: FindingReport,
     pub(super) then: String,
     pub(super) input: SinkInput,
@@ -19,7 +20,7 @@ pub(in crate::cli) struct Verdict {
 }
 
 impl Verdict {
-    pub(in crate::cli) fn of(settings: &Settings, envelope: &Envelope) -> Self {
+    pub(crate) fn of(settings: &Settings, envelope: &Envelope) -> Self {
         let opened = Previewer::for_subject(
             settings,
             &envelope.subject,
@@ -50,14 +51,14 @@ impl Verdict {
         }
     }
 
-    pub(in crate::cli) const fn is_permitted(&self) -> bool {
+    pub(crate) const fn is_permitted(&self) -> bool {
         matches!(
             self.finding.result,
             FindingOutcome::Passes | FindingOutcome::Warns
         )
     }
 
-    pub(in crate::cli) fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         let finding = &self.finding;
         let verdict = match finding.result {
             FindingOutcome::Passes => "permitted".to_owned(),

@@ -12,6 +12,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
+use jetsink_base::error::chain;
+use jetsink_base::secret::Secret;
+use jetsink_base::text::on_one_line;
+use jetsink_operations::export::{ExportError, ExportRequest, ExportTarget, export};
+use jetsink_operations::progress::ProgressReporter;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -21,14 +26,10 @@ use self::range_flags::RangeFlags;
 use self::source::ExportSource;
 use super::connection::ConnectionFlags;
 use super::flags::secret;
-use super::output::{on_one_line, to_stderr};
+use super::output::to_stderr;
 use super::progress::TerminalProgress;
 use super::standard_output::stop_with_reader;
 use super::{Done, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, fail};
-use crate::base::error::chain;
-use crate::base::secret::Secret;
-use crate::operations::export::{ExportError, ExportRequest, ExportTarget, export};
-use crate::operations::progress::ProgressReporter;
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -136,9 +137,9 @@ fn report(error: &ExportError) -> ExitCode {
         ExportError::Nats(error) if error.is_configuration() => EXIT_CONFIG,
         ExportError::Nats(_) => EXIT_UNAVAILABLE,
         ExportError::Gate(_) | ExportError::Proposal(_) | ExportError::RowsOfItems => EXIT_CONFIG,
-        #[cfg(not(feature = "object_store"))]
+        #[cfg(not(feature = "parquet"))]
         ExportError::NoParquet => EXIT_CONFIG,
-        #[cfg(feature = "object_store")]
+        #[cfg(feature = "parquet")]
         ExportError::ParquetColumns(_) => EXIT_CONFIG,
         ExportError::Exists(_)
         | ExportError::Directory(_)

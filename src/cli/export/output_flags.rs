@@ -7,14 +7,14 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Args;
-
-use crate::cli::flags::EXIT_USAGE;
-use crate::cli::{fail, heading, one_of};
-use crate::message::record::{PayloadMode, RecordContent};
-use crate::operations::arguments::ColumnFlag;
-use crate::operations::export::{
+use jetsink_message::record::{PayloadMode, RecordContent};
+use jetsink_operations::arguments::ColumnFlag;
+use jetsink_operations::export::{
     ExportCompression, ExportError, ExportFormat, ExportLayout, ExportTarget,
 };
+
+use crate::flags::EXIT_USAGE;
+use crate::{fail, heading, one_of};
 
 const PAYLOAD_MODES: &[PayloadMode] = &[
     PayloadMode::JsonOrEnvelope,

@@ -4,13 +4,13 @@ use std::ops::RangeInclusive;
 use std::process::ExitCode;
 
 use clap::Args;
+use jetsink_base::clock::Timestamp;
+use jetsink_base::subject::SubjectPattern;
+use jetsink_operations::arguments::{parse_range, parse_time};
+use jetsink_operations::export::ExportRange;
 
-use crate::base::clock::Timestamp;
-use crate::base::subject::SubjectPattern;
-use crate::cli::flags::EXIT_USAGE;
-use crate::cli::{fail, heading};
-use crate::operations::arguments::{parse_range, parse_time};
-use crate::operations::export::ExportRange;
+use crate::flags::EXIT_USAGE;
+use crate::{fail, heading};
 
 #[derive(Debug, Args)]
 pub(super) struct RangeFlags {

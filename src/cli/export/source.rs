@@ -4,17 +4,17 @@ use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use jetsink_base::error::chain;
+use jetsink_base::value::Form;
+use jetsink_config::{self as config, Assignment, Settings};
+use jetsink_jetstream::connection::ConnectionSettings;
+use jetsink_nats::{Connection, NatsError};
+use jetsink_pipeline::changes::{check_overrides, check_rules};
+
 use super::Arguments;
-use crate::base::error::chain;
-use crate::base::value::Form;
-use crate::cli::connection::{ConnectionFlags, ConnectionFlagsError};
-use crate::cli::flags::{EXIT_USAGE, parse_assignments};
-use crate::cli::{
-    ConfigFile, EXIT_CONFIG, connect, directory, fail, missing_stream, refuse, report,
-};
-use crate::config::{self, Assignment, Settings};
-use crate::nats::{Connection, ConnectionSettings, NatsError};
-use crate::pipeline::changes::{check_overrides, check_rules};
+use crate::connection::{ConnectionFlags, ConnectionFlagsError};
+use crate::flags::{EXIT_USAGE, parse_assignments};
+use crate::{ConfigFile, EXIT_CONFIG, connect, directory, fail, missing_stream, refuse, report};
 
 /// Where the messages come from.
 pub(super) enum ExportSource {

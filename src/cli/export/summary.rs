@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
+use jetsink_base::clock::{Clock as _, SystemClock, Timestamp};
+use jetsink_base::subject::SubjectPattern;
+use jetsink_base::terminal::{self, USUAL_COLUMNS, wrap};
+use jetsink_base::text::{counted, on_one_line};
+use jetsink_jetstream::api::nanoseconds;
+use jetsink_nats::Removed;
+use jetsink_operations::export::{ExportRange, ExportReport};
+
 use super::output_flags::OutputFlags;
-use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::base::subject::SubjectPattern;
-use crate::base::terminal::{self, USUAL_COLUMNS, wrap};
-use crate::base::text::{counted, on_one_line};
-use crate::jetstream::api::nanoseconds;
-use crate::nats::Removed;
-use crate::operations::export::{ExportRange, ExportReport};
 
 /// An export that has reached its end, with what was asked for.
 pub(super) struct Summary<'a> {

@@ -5,21 +5,22 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::PipelineFlags;
+use jetsink_base::error::chain;
+use jetsink_base::value::{ColumnOptions, DataType};
+use jetsink_config::Settings;
+use jetsink_message::proposal::column::{ColumnSyntax, ProposedColumn};
+use jetsink_message::record::ValueType;
+use jetsink_operations::arguments::ColumnFlag;
+use jetsink_operations::setup::columns::ColumnProposer;
+use jetsink_operations::setup::flags::Draft;
+use jetsink_pipeline::proposal_advice;
+use jetsink_sinks_contract::sql::catalog::{ColumnContent, ExistingTable};
+use jetsink_sinks_contract::sql::repair::TableRepair;
+use jetsink_sinks_contract::{ReadBackError, TableOutline};
+
 use super::command_line::CommandLine;
-use crate::base::error::chain;
-use crate::base::value::{ColumnOptions, DataType};
-use crate::cli::{EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, fail, output, refuse};
-use crate::config::Settings;
-use crate::message::proposal::column::{ColumnSyntax, ProposedColumn};
-use crate::message::record::ValueType;
-use crate::operations::arguments::ColumnFlag;
-use crate::operations::setup::columns::ColumnProposer;
-use crate::operations::setup::flags::Draft;
-use crate::pipeline::proposal_advice;
-use crate::sinks::table::catalog::{ColumnContent, ExistingTable};
-use crate::sinks::table::repair::TableRepair;
-use crate::sinks::{ReadBackError, TableOutline};
+use super::{DocumentChecks as _, PipelineFlags};
+use crate::{EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, fail, output, refuse};
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -39,10 +40,7 @@ impl PipelineFlags {
     /// Reports the corrected command if the columns cannot work. Otherwise returns the command to
     /// advise in case the sink refuses its table. A destination that cannot be read passes, because
     /// the pipeline waits for it.
-    pub(in crate::cli) fn require_column_types(
-        &self,
-        draft: &Draft,
-    ) -> Result<CommandLine, ExitCode> {
+    pub(crate) fn require_column_types(&self, draft: &Draft) -> Result<CommandLine, ExitCode> {
         let command = CommandLine::of_draft(draft);
         let reserved = self.clashing_names(draft);
         // A script can rely on a run that makes dead letters, so only a person is stopped.

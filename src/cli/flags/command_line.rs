@@ -8,20 +8,20 @@ use std::path::Path;
 
 use clap::ArgMatches;
 use clap::parser::ValueSource;
+use jetsink_base::clock::Timestamp;
+use jetsink_base::secret::Secret;
+use jetsink_base::text::shell_word;
+use jetsink_config::Environment;
+use jetsink_diagnostics::{FlagCommands, FlagOrigin};
+use jetsink_operations::setup::flags::{Draft, SavedFile};
 
 use super::parse_assignments;
-use crate::base::clock::Timestamp;
-use crate::base::secret::Secret;
-use crate::base::text::shell_word;
-use crate::cli::{DEFAULT_CONFIG, command};
-use crate::config::Environment;
-use crate::diagnostics::{FlagCommands, FlagOrigin};
-use crate::operations::setup::flags::{Draft, SavedFile};
+use crate::{DEFAULT_CONFIG, command};
 
 const PROPOSE_FLAG: &str = "propose-columns";
 
 #[derive(Clone, Debug, Default)]
-pub(in crate::cli) struct CommandLine {
+pub(crate) struct CommandLine {
     program: String,
     /// Such as `dlq redrive`.
     subcommand: String,
@@ -43,12 +43,12 @@ struct Argument {
 
 impl CommandLine {
     /// The command of this process, for a subcommand that reads its pipeline from a file.
-    pub(in crate::cli) fn of_process() -> Self {
+    pub(crate) fn of_process() -> Self {
         Self::parse(&Vec::from_iter(std::env::args_os()), None)
     }
 
     /// The command of this process, whose flags describe `draft`.
-    pub(in crate::cli) fn of_draft(draft: &Draft) -> Self {
+    pub(crate) fn of_draft(draft: &Draft) -> Self {
         Self {
             durable: draft.durable.clone(),
             ..Self::parse(&Vec::from_iter(std::env::args_os()), Some(draft))
@@ -116,7 +116,7 @@ impl CommandLine {
         format!("\"${variable}\"")
     }
 
-    pub(in crate::cli) fn add(&mut self, flag: &str, value: Option<&str>) {
+    pub(crate) fn add(&mut self, flag: &str, value: Option<&str>) {
         self.arguments.push(Argument {
             name: Some(flag.to_owned()),
             value: value.map(shell_word),
@@ -124,20 +124,20 @@ impl CommandLine {
         });
     }
 
-    pub(in crate::cli) fn remove(&mut self, flag: &str) {
+    pub(crate) fn remove(&mut self, flag: &str) {
         self.arguments
             .retain(|argument| argument.name.as_deref() != Some(flag));
     }
 
     /// Gives the flag this value in place of any earlier value.
-    pub(in crate::cli) fn set(&mut self, flag: &str, value: &str) {
+    pub(crate) fn set(&mut self, flag: &str, value: &str) {
         self.remove(flag);
         self.add(flag, Some(value));
     }
 
     /// Writes out the times that `--since` and `--until` have meant to this process. A relative time
     /// such as `1h` would select other messages when the command runs later.
-    pub(in crate::cli) fn fix_times(&mut self, since: Option<Timestamp>, until: Option<Timestamp>) {
+    pub(crate) fn fix_times(&mut self, since: Option<Timestamp>, until: Option<Timestamp>) {
         for (flag, time) in [("since", since), ("until", until)] {
             if let Some(time) = time {
                 self.set(flag, &time.rfc3339());
@@ -146,7 +146,7 @@ impl CommandLine {
     }
 
     /// Replaces the positional arguments.
-    pub(in crate::cli) fn set_positional(&mut self, numbers: &[u64]) {
+    pub(crate) fn set_positional(&mut self, numbers: &[u64]) {
         self.arguments.retain(|argument| argument.name.is_some());
         self.arguments.extend(numbers.iter().map(|number| Argument {
             name: None,
@@ -157,7 +157,7 @@ impl CommandLine {
 
     /// Lets a flag for a range of sequences begin at `first`, and keeps the end that it has
     /// `written`. Returns false, and changes nothing, if no sequence would be left.
-    pub(in crate::cli) fn begin_range(
+    pub(crate) fn begin_range(
         &mut self,
         flag: &str,
         first: u64,
@@ -172,12 +172,12 @@ impl CommandLine {
     }
 
     /// Returns a text such as "To continue, run:", and the command on a line of its own.
-    pub(in crate::cli) fn advice(&self, purpose: &str) -> String {
+    pub(crate) fn advice(&self, purpose: &str) -> String {
         format!("{purpose}, {}:\n  {self}", self.instruction())
     }
 
     /// The words that introduce the command.
-    pub(in crate::cli) fn instruction(&self) -> String {
+    pub(crate) fn instruction(&self) -> String {
         if self.variables.is_empty() {
             return "run".to_owned();
         }
@@ -185,7 +185,7 @@ impl CommandLine {
     }
 
     /// The flags alone, each after a space, and a comment about the variables that they need.
-    pub(in crate::cli) fn flags_as_suffix(&self) -> String {
+    pub(crate) fn flags_as_suffix(&self) -> String {
         let flags = Self {
             arguments: self.arguments.clone(),
             ..Self::default()
@@ -198,13 +198,13 @@ impl CommandLine {
     }
 
     /// The value of a flag, as a word for a shell.
-    pub(in crate::cli) fn word_of(&self, flag: &str) -> Option<&str> {
+    pub(crate) fn word_of(&self, flag: &str) -> Option<&str> {
         let mut arguments = self.arguments.iter();
         let argument = arguments.find(|argument| argument.name.as_deref() == Some(flag))?;
         argument.value.as_deref()
     }
 
-    pub(in crate::cli) fn is_run(&self) -> bool {
+    pub(crate) fn is_run(&self) -> bool {
         self.subcommand == "run"
     }
 
@@ -214,7 +214,7 @@ impl CommandLine {
     }
 
     /// The commands that advice can offer in place of this `run`.
-    pub(in crate::cli) fn flag_commands(&self) -> FlagCommands {
+    pub(crate) fn flag_commands(&self) -> FlagCommands {
         let mut proposing = self.clone();
         proposing.add(PROPOSE_FLAG, None);
         if !self.can_use(DEFAULT_CONFIG) {

@@ -31,22 +31,21 @@ use std::process::ExitCode;
 
 use clap::Args;
 use clap::error::{ContextKind, ContextValue};
+use jetsink_base::clock::Timestamp;
+use jetsink_base::secret::Secret;
+use jetsink_base::value::Url;
+use jetsink_jetstream::api::DurableStart;
+use jetsink_operations::arguments::{ColumnFlag, WrittenTime};
+use jetsink_operations::setup::flags::Draft;
 
 pub(super) use self::command_line::CommandLine;
 pub(super) use self::offline::OfflineFlags;
-pub(super) use self::patterns::NEEDS_DATABASE;
+pub(super) use self::patterns::{NEEDS_DATABASE, refuse_braces, refuse_stars};
+pub(crate) use self::report::{DocumentChecks, DraftChecks, Report};
 pub(super) use self::settings::{FormatFlag, parse_assignments};
 pub(super) use self::to_draft::{usual_dead_letter_subject, variables_alone};
 use super::connection::ConnectionFlags;
 use super::{fail, heading, missing_stream};
-use crate::base::clock::Timestamp;
-use crate::base::secret::Secret;
-pub(super) use crate::base::text::shell_word;
-use crate::base::value::Url;
-use crate::jetstream::api::DurableStart;
-pub(super) use crate::operations::arguments::parse_time;
-use crate::operations::arguments::{ColumnFlag, WrittenTime};
-use crate::operations::setup::flags::Draft;
 
 /// The exit code of clap for wrong usage.
 pub(super) const EXIT_USAGE: u8 = 2;

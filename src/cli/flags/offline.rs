@@ -3,16 +3,16 @@
 use std::process::ExitCode;
 
 use clap::Args;
+use jetsink_base::secret::Secret;
+use jetsink_base::value::Url;
+use jetsink_config::Loaded;
+use jetsink_operations::arguments::ColumnFlag;
 
-use super::{PipelineFlags, secret};
-use crate::base::secret::Secret;
-use crate::base::value::Url;
-use crate::cli::{ConfigFile, heading};
-use crate::config::Loaded;
-use crate::operations::arguments::ColumnFlag;
+use super::{DocumentChecks as _, PipelineFlags, secret};
+use crate::{ConfigFile, heading};
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct OfflineFlags {
+pub(crate) struct OfflineFlags {
     /// The stream of the pipeline
     #[arg(long, value_name = "NAME", conflicts_with = "config", help_heading = heading::PIPELINE)]
     stream: Option<String>,
@@ -40,7 +40,7 @@ pub(in crate::cli) struct OfflineFlags {
 
 impl OfflineFlags {
     /// Loads the pipeline of the flags, or else the file with their settings. Reports all problems.
-    pub(in crate::cli) fn load(&self, file: &ConfigFile) -> Result<Loaded, ExitCode> {
+    pub(crate) fn load(&self, file: &ConfigFile) -> Result<Loaded, ExitCode> {
         let flags = PipelineFlags {
             stream: self.stream.clone(),
             to: self.to.clone(),

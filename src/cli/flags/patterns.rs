@@ -2,72 +2,72 @@
 
 use std::process::ExitCode;
 
+use jetsink_message::record::has_path_in_braces;
+use jetsink_operations::setup::flags::Draft;
+use jetsink_sinks_contract::TableOutline;
+
+use super::report::DocumentChecks as _;
 use super::{CommandLine, EXIT_USAGE};
-use crate::cli::{EXIT_CONFIG, fail};
-use crate::message::record::has_path_in_braces;
-use crate::operations::setup::flags::Draft;
-use crate::sinks::TableOutline;
+use crate::{EXIT_CONFIG, fail};
 
-pub(in crate::cli) const NEEDS_DATABASE: &str =
+pub(crate) const NEEDS_DATABASE: &str =
     "--table '*' needs PostgreSQL, MySQL or SQLite; name one table";
-
-impl Draft {
-    /// For a run of one pipeline, which would take a `*` for a part of the name.
-    pub(in crate::cli) fn refuse_stars(&self) -> Result<(), ExitCode> {
-        let table = self.sink_value("table").unwrap_or_default();
-        let text = if self.stream.contains('*') {
-            let mut init = CommandLine::of_draft(self).init(self);
-            init.remove("propose-columns");
-            init.advice("a run reads one stream. To write a pipeline for each stream")
-        } else if !table.contains('*') || has_path_in_braces(&table) {
-            return Ok(());
-        } else if self.outline()?.supports_ledger {
-            let advice = self.advise_pattern(&table);
-            format!("--table '*' needs --propose-columns. {advice}")
-        } else {
-            NEEDS_DATABASE.to_owned()
-        };
-        Err(fail(EXIT_USAGE, &text))
-    }
-
-    /// The pipeline refuses such a name too, but cannot print the command.
-    pub(in crate::cli) fn refuse_braces(&self) -> Result<(), ExitCode> {
-        let table = self.sink_value("table").unwrap_or_default();
-        if !has_path_in_braces(&table) {
-            return Ok(());
-        }
-        let outline = self.outline()?;
-        if outline.has_several_tables || !outline.supports_ledger {
-            return Ok(());
-        }
-        let text = format!(
-            "--table has braces around a field, which would be part of the name of one table. {}",
-            self.advise_pattern(&pattern_of(&table))
-        );
-        Err(fail(EXIT_CONFIG, &text))
-    }
-
-    fn outline(&self) -> Result<TableOutline, ExitCode> {
-        let settings = self.for_run().load()?.settings;
-        Ok(settings.sink.table_outline().unwrap_or_default())
-    }
-
-    fn advise_pattern(&self, pattern: &str) -> String {
-        let mut command = CommandLine::of_draft(self);
-        command.set("table", pattern);
-        command.remove("durable");
-        if !command.proposes_columns() {
-            command.add("propose-columns", None);
-        }
-        command.advice("For a table for each subject")
-    }
-}
 
 /// The name with one `*` in place of its braces.
 fn pattern_of(table: &str) -> String {
     let (before, _) = table.split_once('{').unwrap_or_default();
     let (_, after) = table.rsplit_once('}').unwrap_or_default();
     format!("{}*{after}", before.trim_end_matches('$'))
+}
+
+/// For a run of one pipeline, which would take a `*` for a part of the name.
+pub(crate) fn refuse_stars(draft: &Draft) -> Result<(), ExitCode> {
+    let table = draft.sink_value("table").unwrap_or_default();
+    let text = if draft.stream.contains('*') {
+        let mut init = CommandLine::of_draft(draft).init(draft);
+        init.remove("propose-columns");
+        init.advice("a run reads one stream. To write a pipeline for each stream")
+    } else if !table.contains('*') || has_path_in_braces(&table) {
+        return Ok(());
+    } else if outline(draft)?.supports_ledger {
+        let advice = advise_pattern(draft, &table);
+        format!("--table '*' needs --propose-columns. {advice}")
+    } else {
+        NEEDS_DATABASE.to_owned()
+    };
+    Err(fail(EXIT_USAGE, &text))
+}
+
+/// The pipeline refuses such a name too, but cannot print the command.
+pub(crate) fn refuse_braces(draft: &Draft) -> Result<(), ExitCode> {
+    let table = draft.sink_value("table").unwrap_or_default();
+    if !has_path_in_braces(&table) {
+        return Ok(());
+    }
+    let outline = outline(draft)?;
+    if outline.has_several_tables || !outline.supports_ledger {
+        return Ok(());
+    }
+    let text = format!(
+        "--table has braces around a field, which would be part of the name of one table. {}",
+        advise_pattern(draft, &pattern_of(&table))
+    );
+    Err(fail(EXIT_CONFIG, &text))
+}
+
+fn outline(draft: &Draft) -> Result<TableOutline, ExitCode> {
+    let settings = draft.for_run().load()?.settings;
+    Ok(settings.sink.table_outline().unwrap_or_default())
+}
+
+fn advise_pattern(draft: &Draft, pattern: &str) -> String {
+    let mut command = CommandLine::of_draft(draft);
+    command.set("table", pattern);
+    command.remove("durable");
+    if !command.proposes_columns() {
+        command.add("propose-columns", None);
+    }
+    command.advice("For a table for each subject")
 }
 
 #[cfg(test)]

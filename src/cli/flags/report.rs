@@ -2,19 +2,26 @@
 
 use std::process::ExitCode;
 
-use super::{CommandLine, EXIT_USAGE};
-use crate::base::error::chain;
-use crate::cli::output::to_stderr;
-use crate::cli::{CommandConnection, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, fail, settings};
-use crate::config::{ConfigError, Loaded, Settings};
-use crate::diagnostics::Code;
-use crate::nats::NatsError;
-use crate::operations::setup::flags::default_table::kept_columns;
-use crate::operations::setup::flags::{Document, Draft, DraftError, Survey, SurveyError};
-use crate::pipeline::check_sink;
+use jetsink_base::error::chain;
+use jetsink_config::{ConfigError, Loaded, Settings};
+use jetsink_diagnostics::Code;
+use jetsink_nats::NatsError;
+use jetsink_operations::setup::flags::default_table::kept_columns;
+use jetsink_operations::setup::flags::{Document, Draft, DraftError, Survey, SurveyError};
+use jetsink_pipeline::check_sink;
 
-impl DraftError {
-    pub(super) fn report(self) -> ExitCode {
+use super::{CommandLine, EXIT_USAGE};
+use crate::output::to_stderr;
+use crate::{CommandConnection, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, fail, settings};
+
+/// An error that ends the command.
+pub(crate) trait Report {
+    /// Reports it, and returns the exit code.
+    fn report(&self) -> ExitCode;
+}
+
+impl Report for DraftError {
+    fn report(&self) -> ExitCode {
         let code = match self {
             Self::NeedsDurable(_) | Self::SeveralIds { .. } => EXIT_USAGE,
             Self::PlainLogin { .. } => EXIT_CONFIG,
@@ -23,9 +30,8 @@ impl DraftError {
     }
 }
 
-impl SurveyError {
-    /// Reports it, and returns the exit code.
-    pub(in crate::cli) fn report(&self) -> ExitCode {
+impl Report for SurveyError {
+    fn report(&self) -> ExitCode {
         let code = match self {
             Self::Server(error) if !error.is_configuration() => EXIT_UNAVAILABLE,
             Self::Server(_)
@@ -42,15 +48,22 @@ impl SurveyError {
     }
 }
 
-impl Document {
+/// The checks of a document, with their problems on standard error.
+pub(crate) trait DocumentChecks {
     /// # Errors
     /// The problems have been reported.
-    pub(in crate::cli) fn load(&self) -> Result<Loaded, ExitCode> {
+    fn load(&self) -> Result<Loaded, ExitCode>;
+
+    /// Reports why it is not valid, and returns the exit code.
+    fn report(&self, error: &ConfigError) -> ExitCode;
+}
+
+impl DocumentChecks for Document {
+    fn load(&self) -> Result<Loaded, ExitCode> {
         self.check().map_err(|error| self.report(&error))
     }
 
-    /// Reports why it is not valid, and returns the exit code.
-    pub(in crate::cli) fn report(&self, error: &ConfigError) -> ExitCode {
+    fn report(&self, error: &ConfigError) -> ExitCode {
         let ConfigError::Invalid(problems) = error else {
             return fail(EXIT_CONFIG, &error.to_string());
         };
@@ -60,9 +73,32 @@ impl Document {
     }
 }
 
-impl Draft {
+/// The checks of a draft, with their problems on standard error.
+pub(crate) trait DraftChecks {
     /// The pipeline that `jetsink run` makes of the same flags.
-    pub(in crate::cli) fn settings(mut self) -> Result<Settings, ExitCode> {
+    fn settings(self) -> Result<Settings, ExitCode>;
+
+    /// Loads the pipeline, which then knows that flags describe it.
+    fn load(&self) -> Result<Loaded, ExitCode>;
+
+    /// Checks the flags, and compares them with the server.
+    ///
+    /// # Errors
+    /// The flags are not valid. The problems have been reported.
+    fn survey(
+        &mut self,
+        server: &CommandConnection,
+    ) -> Result<Result<Survey, SurveyError>, ExitCode>;
+
+    /// Warns on standard error if `--to` probably does not mean what the user expects.
+    fn warn_of_destination(&self);
+
+    /// With `--key`, refuses an index whose mapping would leave the documents unsearchable.
+    fn refuse_index_of_records(&self) -> Result<(), ExitCode>;
+}
+
+impl DraftChecks for Draft {
+    fn settings(mut self) -> Result<Settings, ExitCode> {
         let survey = self.survey(&CommandConnection::new("setup")?)?;
         let survey = survey.map_err(|error| error.report())?;
         self.warn_of_destination();
@@ -72,19 +108,14 @@ impl Draft {
         Ok(settings)
     }
 
-    /// Loads the pipeline, which then knows that flags describe it.
-    pub(in crate::cli) fn load(&self) -> Result<Loaded, ExitCode> {
+    fn load(&self) -> Result<Loaded, ExitCode> {
         let mut loaded = self.for_run().load()?;
         let origin = CommandLine::of_draft(self).flag_origin(self);
         loaded.settings.location.flags = Some(Box::new(origin));
         Ok(loaded)
     }
 
-    /// Checks the flags, and compares them with the server.
-    ///
-    /// # Errors
-    /// The flags are not valid. The problems have been reported.
-    pub(in crate::cli) fn survey(
+    fn survey(
         &mut self,
         server: &CommandConnection,
     ) -> Result<Result<Survey, SurveyError>, ExitCode> {
@@ -103,8 +134,7 @@ impl Draft {
         })
     }
 
-    /// Warns on standard error if `--to` probably does not mean what the user expects.
-    pub(in crate::cli) fn warn_of_destination(&self) {
+    fn warn_of_destination(&self) {
         if let Some(warning) = self
             .sink
             .as_ref()
@@ -114,8 +144,7 @@ impl Draft {
         }
     }
 
-    /// With `--key`, refuses an index whose mapping would leave the documents unsearchable.
-    pub(in crate::cli) fn refuse_index_of_records(&self) -> Result<(), ExitCode> {
+    fn refuse_index_of_records(&self) -> Result<(), ExitCode> {
         if !self.has_document_key() {
             return Ok(());
         }

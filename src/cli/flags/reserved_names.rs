@@ -1,10 +1,11 @@
 //! Renames each `--column` whose name jetsink or the database needs itself, as `jetsink columns` does.
 
+use jetsink_message::proposal::names::{is_system_column, numbered};
+use jetsink_operations::arguments::ColumnFlag;
+use jetsink_operations::setup::flags::Draft;
+use jetsink_sinks_contract::sql::repair::BOOKKEEPING_COLUMNS;
+
 use super::PipelineFlags;
-use crate::message::proposal::names::{is_system_column, numbered};
-use crate::operations::arguments::ColumnFlag;
-use crate::operations::setup::flags::Draft;
-use crate::sinks::table::repair::BOOKKEEPING_COLUMNS;
 
 impl PipelineFlags {
     /// The names that keep the flags from being valid. Which names jetsink needs depends on other

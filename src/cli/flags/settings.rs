@@ -3,23 +3,24 @@
 use std::process::ExitCode;
 
 use clap::Args;
+use jetsink_base::secret::Secret;
+use jetsink_base::value::InvalidValue;
+use jetsink_config::{self as config, Assignment};
+use jetsink_operations::setup::flags::document::HEADER_FLAG;
+use jetsink_operations::setup::flags::route::{WHERE_FLAG, changes_route};
+use jetsink_operations::setup::flags::{DraftError, document_key};
+use jetsink_sinks::setting_flags::{FORMATS, format_keys};
+use jetsink_sinks::shorthand;
+use jetsink_sinks_contract::Destination;
+use jetsink_stages::transform::WHERE_KEY;
 use serde_json::{Map, Value, json};
 
-use super::{EXIT_USAGE, PipelineFlags};
-use crate::base::secret::Secret;
-use crate::base::value::InvalidValue;
-use crate::cli::{EXIT_CONFIG, fail, heading};
-use crate::config::{self, Assignment};
-use crate::operations::setup::flags::document::HEADER_FLAG;
-use crate::operations::setup::flags::route::{WHERE_FLAG, changes_route};
-use crate::operations::setup::flags::{DraftError, document_key};
-use crate::sinks::setting_flags::{FORMATS, format_keys};
-use crate::sinks::{Destination, Forms};
-use crate::stages::transform::WHERE_KEY;
+use super::{EXIT_USAGE, PipelineFlags, Report as _};
+use crate::{EXIT_CONFIG, fail, heading};
 
 /// Not a part of [`PipelineFlags`], because `audit` has a `--format` of its own.
 #[derive(Debug, Args)]
-pub(in crate::cli) struct FormatFlag {
+pub(crate) struct FormatFlag {
     /// The format of files, objects or requests; text writes each payload unchanged, and a request's body
     /// without quotes
     #[arg(long, requires = "to", value_parser = FORMATS, help_heading = heading::PIPELINE)]
@@ -27,7 +28,7 @@ pub(in crate::cli) struct FormatFlag {
 }
 
 impl FormatFlag {
-    pub(in crate::cli) fn add_to(&self, flags: &PipelineFlags) -> PipelineFlags {
+    pub(crate) fn add_to(&self, flags: &PipelineFlags) -> PipelineFlags {
         PipelineFlags {
             format: self.format.clone(),
             ..flags.clone()
@@ -37,7 +38,7 @@ impl FormatFlag {
 
 impl PipelineFlags {
     /// What `--set`, `--where` and `--durable` change in a configuration that has its own durable.
-    pub(in crate::cli) fn assignments(&self) -> Result<Vec<Assignment>, ExitCode> {
+    pub(crate) fn assignments(&self) -> Result<Vec<Assignment>, ExitCode> {
         let has_condition = self.condition.is_some() || self.set_value(WHERE_KEY).is_some();
         if has_condition && !self.names_durable() {
             let text = "with -c, --where needs its own durable, because a durable passes each message only once; \
@@ -57,9 +58,7 @@ impl PipelineFlags {
     }
 
     /// As [`assignments`](Self::assignments), for a command that does not use the durable.
-    pub(in crate::cli) fn assignments_without_consuming(
-        &self,
-    ) -> Result<Vec<Assignment>, ExitCode> {
+    pub(crate) fn assignments_without_consuming(&self) -> Result<Vec<Assignment>, ExitCode> {
         let mut assignments = parse_assignments(&self.set, self.condition.as_deref())?;
         if let Some(durable) = self.durable_override() {
             assignments.insert(
@@ -84,10 +83,10 @@ impl PipelineFlags {
                 text.expose(),
             ));
         }
-        let has_document_key = Forms::of(sink).has_documents && !self.key.is_empty();
+        let has_document_key = shorthand::forms_of(sink).has_documents && !self.key.is_empty();
         if has_document_key {
             let of_key = document_key::assignments(sink, &self.key);
-            assignments.extend(of_key.map_err(DraftError::report)?);
+            assignments.extend(of_key.map_err(|error| error.report())?);
         }
         if let Some(format) = &self.format {
             let keys = format_keys(sink, format).map_err(|InvalidValue { what, remedy }| {
@@ -101,7 +100,7 @@ impl PipelineFlags {
                 ));
             }
         }
-        if !self.header.is_empty() && !Forms::of(sink).takes_headers {
+        if !self.header.is_empty() && !shorthand::forms_of(sink).takes_headers {
             return Err(fail(
                 EXIT_CONFIG,
                 "--header is for an http:// or https:// destination",
@@ -182,7 +181,7 @@ impl PipelineFlags {
         self.durable.as_ref()
     }
 
-    pub(in crate::cli) fn names_durable(&self) -> bool {
+    pub(crate) fn names_durable(&self) -> bool {
         self.durable.is_some() || self.set_value("consumer.durable").is_some()
     }
 
@@ -199,7 +198,7 @@ impl PipelineFlags {
 }
 
 /// The assignments of `--set` and `--where`.
-pub(in crate::cli) fn parse_assignments(
+pub(crate) fn parse_assignments(
     settings: &[Secret],
     condition: Option<&str>,
 ) -> Result<Vec<Assignment>, ExitCode> {
@@ -236,13 +235,14 @@ fn split(text: &str, separator: char) -> Option<(&str, &str)> {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_operations::setup::flags::route::lines;
+    use jetsink_sinks_contract::Address;
+
     use super::*;
-    use crate::operations::setup::flags::route::lines;
-    use crate::sinks::Address;
 
     #[test]
     fn a_name_covers_the_condition_of_the_flag() {
-        let (sink, to) = Address::new("-", "").resolve().unwrap();
+        let (sink, to) = shorthand::resolve(&Address::new("-", "")).unwrap();
         let flags = parse_assignments(&[], Some(" payload.a > 1")).unwrap();
         assert_eq!(lines(&flags, sink, &to).unwrap(), ["where=payload.a > 1"]);
     }

@@ -3,16 +3,18 @@
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use super::PipelineFlags;
-use crate::base::value::{InvalidValue, Url};
-use crate::base::variable;
-use crate::cli::connection::ConnectionFlags;
-use crate::cli::{EXIT_CONFIG, fail};
-use crate::config::Assignment;
-use crate::operations::setup::flags::draft::{Draft, Start, plain_name};
-use crate::operations::setup::flags::server::{Choice, Secrets, Server};
-use crate::operations::setup::flags::{Document, DraftError, plain_login, route};
-use crate::sinks::Address;
+use jetsink_base::value::{InvalidValue, Url};
+use jetsink_base::variable;
+use jetsink_config::Assignment;
+use jetsink_operations::setup::flags::draft::{Draft, Start, plain_name};
+use jetsink_operations::setup::flags::server::{Choice, Secrets, Server};
+use jetsink_operations::setup::flags::{Document, plain_login, route};
+use jetsink_sinks::shorthand;
+use jetsink_sinks_contract::Address;
+
+use super::{PipelineFlags, Report as _};
+use crate::connection::ConnectionFlags;
+use crate::{EXIT_CONFIG, fail};
 
 const LOCAL_SERVER: &str = "nats://127.0.0.1:4222";
 
@@ -24,9 +26,8 @@ impl PipelineFlags {
         let refuse =
             |InvalidValue { what, remedy }| fail(EXIT_CONFIG, &format!("--to: {what}; {remedy}"));
         let address = Address::new(to.expose(), &table);
-        let (sink, destination) = address
-            .resolve_for(self.format.as_deref())
-            .map_err(refuse)?;
+        let (sink, destination) =
+            shorthand::resolve_for(&address, self.format.as_deref()).map_err(refuse)?;
         if self.table.is_some() && !destination.keys().iter().any(|(key, _)| *key == "table") {
             let text = format!("--table: the {sink} sink has no tables; remove the flag");
             return Err(fail(EXIT_CONFIG, &text));
@@ -37,7 +38,7 @@ impl PipelineFlags {
         let assignments = self.assignments_for(sink, &destination)?;
         let is_durable_derived = !self.names_durable();
         let route = if is_durable_derived {
-            route::lines(&assignments, sink, &destination).map_err(DraftError::report)?
+            route::lines(&assignments, sink, &destination).map_err(|error| error.report())?
         } else {
             Vec::new()
         };
@@ -45,7 +46,7 @@ impl PipelineFlags {
         let durable = self.durable.clone().unwrap_or_else(derived);
         let derived = is_durable_derived.then_some(durable.as_str());
         plain_login::refuse(sink, &destination, &assignments, derived)
-            .map_err(DraftError::report)?;
+            .map_err(|error| error.report())?;
         let from_sequence = self.from_sequence.map(Start::Sequence);
         Ok(Draft {
             is_durable_derived,
@@ -53,7 +54,7 @@ impl PipelineFlags {
             subjects,
             start: self.since.map(Start::Time).or(from_sequence),
             sink: Some((sink, destination)),
-            relative_path: address.relative_path(),
+            relative_path: shorthand::relative_path(&address),
             format: self.format.clone(),
             ..self.without_sink(stream, &durable, assignments)
         })
@@ -94,16 +95,13 @@ impl PipelineFlags {
 }
 
 /// The subject that gets the dead letters of a stream, unless `--dead-letter` names another.
-pub(in crate::cli) fn usual_dead_letter_subject(stream: &str) -> String {
+pub(crate) fn usual_dead_letter_subject(stream: &str) -> String {
     format!("dlq.{}", plain_name(stream))
 }
 
 /// The document that stands in for a file if the variables are a configuration: they name a stream. If
 /// they name no server, the document has that of the `nats` command.
-pub(in crate::cli) fn variables_alone(
-    flags: Vec<Assignment>,
-    secrets: Secrets,
-) -> Option<Document> {
+pub(crate) fn variables_alone(flags: Vec<Assignment>, secrets: Secrets) -> Option<Document> {
     let sets = |key| flags.iter().any(|flag| flag.path == key);
     if variable::read("JETSINK_CONSUMER__STREAM").is_none() && !sets("consumer.stream") {
         return None;

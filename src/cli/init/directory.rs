@@ -4,16 +4,17 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use jetsink_base::text::on_one_line;
+use jetsink_config::directory::uses_same_account;
+use jetsink_config::{Loaded, Settings};
+use jetsink_nats::{Connection, NatsError, find_capturing_stream};
+use jetsink_operations::dead_letters::pipelines::{KnownPipeline, KnownPipelines};
+use jetsink_operations::setup::flags::Document;
+use jetsink_operations::setup::init::portability;
+
 use super::create;
-use crate::base::text::on_one_line;
-use crate::cli::flags::CommandLine;
-use crate::cli::{EXIT_CONFIG, fail, output};
-use crate::config::directory::uses_same_account;
-use crate::config::{Loaded, Settings};
-use crate::nats::{Connection, NatsError, find_capturing_stream};
-use crate::operations::dead_letters::pipelines::{KnownPipeline, KnownPipelines};
-use crate::operations::setup::flags::Document;
-use crate::operations::setup::init::portability;
+use crate::flags::CommandLine;
+use crate::{EXIT_CONFIG, fail, output};
 
 pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// File systems allow names of 255 bytes.

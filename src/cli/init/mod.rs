@@ -16,19 +16,22 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::{Arg, Args};
+use jetsink_base::error::chain;
+use jetsink_base::text::shell_word;
+use jetsink_config::Loaded;
+use jetsink_jetstream::preflight::{never_exhausts, unwatchable};
+use jetsink_operations::setup::flags::{Document, Draft, Secrets, Survey, SurveyError};
+use jetsink_operations::setup::init::portability;
+use jetsink_pipeline::changes::{check_letters, check_meaning, check_settings};
+
+use crate::flags::{DocumentChecks as _, DraftChecks as _, Report as _};
 
 pub(super) use self::pipelines::CONTENTS as DEFAULT_DIRECTORY;
 pub(super) use self::proposal::{ExistingRowFlag, ProposalRequest};
 pub(super) use self::tables::TableRequest;
 pub(super) use self::watchers::is_turned_off;
-use super::flags::{EXIT_USAGE, FormatFlag, PipelineFlags, shell_word, variables_alone};
+use super::flags::{EXIT_USAGE, FormatFlag, PipelineFlags, variables_alone};
 use super::{CommandConnection, DEFAULT_CONFIG, Done, EXIT_CONFIG, fail, heading, output};
-use crate::base::error::chain;
-use crate::config::Loaded;
-use crate::jetstream::preflight::{never_exhausts, unwatchable};
-use crate::operations::setup::flags::{Document, Draft, Secrets, Survey, SurveyError};
-use crate::operations::setup::init::portability;
-use crate::pipeline::changes::{check_letters, check_meaning, check_settings};
 
 #[derive(Debug, Args)]
 #[command(

@@ -5,26 +5,27 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use jetsink_base::error::chain;
+use jetsink_base::text::{counted, shell_word};
+use jetsink_config::Settings;
+use jetsink_nats::NatsError;
+use jetsink_operations::capacity::nats::connections_of;
+use jetsink_operations::dead_letters::pipelines::{KnownPipeline, KnownPipelines};
+use jetsink_operations::setup::flags::given::GivenFlags;
+use jetsink_operations::setup::flags::{Document, Draft};
+use jetsink_operations::setup::init::existing_files::{self, ExistingFile, ExistingFilesError};
+use jetsink_operations::setup::init::memory::{self, NewPipeline};
+use jetsink_operations::setup::init::{capacity, portability};
+use jetsink_pipeline::memory::{Peak, in_mebibytes};
+use jetsink_sinks::shorthand;
+
 use super::directory::{CLOSE_TIMEOUT, GeneratedDirectory, report, report_all, safe_name};
 use super::next_steps;
-use crate::base::error::chain;
-use crate::base::text::{counted, shell_word};
-use crate::cli::flags::{EXIT_USAGE, PipelineFlags};
-use crate::cli::{Done, EXIT_CONFIG, block_on, connect, fail, output};
-use crate::config::Settings;
-use crate::nats::NatsError;
-use crate::operations::capacity::nats::connections_of;
-use crate::operations::dead_letters::pipelines::{KnownPipeline, KnownPipelines};
-use crate::operations::setup::flags::given::GivenFlags;
-use crate::operations::setup::flags::{Document, Draft};
-use crate::operations::setup::init::existing_files::{self, ExistingFile, ExistingFilesError};
-use crate::operations::setup::init::memory::NewPipeline;
-use crate::operations::setup::init::{capacity, memory, portability};
-use crate::pipeline::memory::{Peak, in_mebibytes};
-use crate::sinks::Forms;
+use crate::flags::{DocumentChecks as _, DraftChecks as _, EXIT_USAGE, PipelineFlags};
+use crate::{Done, EXIT_CONFIG, block_on, connect, fail, output};
 
 /// Also the default name of the directory, and the last token of the dead letters' subject.
-pub(in crate::cli) const CONTENTS: &str = "pipelines";
+pub(crate) const CONTENTS: &str = "pipelines";
 /// From this size on, a person needs to know the connections and the memory of a directory.
 const MANY_FILES: usize = 20;
 /// The opening comment, and the sections of the shared file.
@@ -75,7 +76,11 @@ impl<'a> PipelineDirectory<'a> {
         let sink = pipelines.sink();
         pipelines.refuse_settings(
             &format!("sink.{sink}"),
-            &[Forms::of(sink).own_part_keys, &["tables", "ledger"]].concat(),
+            &[
+                shorthand::forms_of(sink).own_part_keys,
+                &["tables", "ledger"],
+            ]
+            .concat(),
         )?;
         pipelines.known = pipelines
             .directory

@@ -6,26 +6,26 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::Args;
-
-use crate::base::text::{counted, on_one_line};
-use crate::base::value::ColumnOptions;
-use crate::cli::flags::{CommandLine, EXIT_USAGE};
-use crate::cli::{EXIT_CONFIG, columns, fail, one_of, output};
-use crate::config::Settings;
-use crate::diagnostics::{Code, Finding, Level};
-use crate::message::proposal::column::{ColumnSyntax, ProposedColumn};
-use crate::operations::setup::columns::{
+use jetsink_base::text::{counted, on_one_line};
+use jetsink_base::value::ColumnOptions;
+use jetsink_config::Settings;
+use jetsink_diagnostics::{Code, Finding, Level};
+use jetsink_message::proposal::column::{ColumnSyntax, ProposedColumn};
+use jetsink_operations::setup::columns::{
     ChoiceObstacle, ColumnProposer, DEFAULT_SAMPLE_SIZE, ExistingRow, ExplicitNull, PartialWrite,
     Proposal, ProposalTrial, ProposedStatements, TableMisfit,
 };
-use crate::operations::setup::flags::given::{FurtherFlags, GivenFlags};
-use crate::operations::setup::flags::{Document, Draft};
+use jetsink_operations::setup::flags::given::{FurtherFlags, GivenFlags};
+use jetsink_operations::setup::flags::{Document, Draft};
+
+use crate::flags::{CommandLine, DocumentChecks as _, EXIT_USAGE};
+use crate::{EXIT_CONFIG, columns, fail, one_of, output};
 
 const FLAG: &str = "existing-row";
 const NULL_FLAG: &str = "null-clears";
 
 #[derive(Clone, Copy, Debug, Args)]
-pub(in crate::cli) struct ExistingRowFlag {
+pub(crate) struct ExistingRowFlag {
     /// With --propose-columns: what a message does to the row with its key. replace overwrites the
     /// whole row, merge changes only the columns for which the message has a field, and keep changes
     /// nothing; these three insert a missing row. update is like merge, but waits 30 s for a missing
@@ -33,7 +33,7 @@ pub(in crate::cli) struct ExistingRowFlag {
     /// value by lacking its field becomes a dead letter
     #[arg(id = "existing_row", long = FLAG, value_name = "CHOICE", requires = "propose_columns")]
     #[arg(value_parser = one_of(ExistingRow::ALL, ExistingRow::as_str), hide_possible_values = true)]
-    pub(in crate::cli) choice: Option<ExistingRow>,
+    pub(crate) choice: Option<ExistingRow>,
     /// With --existing-row merge or update: a field that is null clears its column. With
     /// --null-clears=false, it keeps the value, as an absent field does
     #[arg(long = NULL_FLAG, value_name = "BOOL", hide_possible_values = true, requires = "existing_row")]
@@ -56,7 +56,7 @@ impl ExistingRowFlag {
     }
 
     /// This flag together with the others of this process, which describe `draft`.
-    pub(in crate::cli) fn with_flags_of(self, draft: &Draft) -> GivenFlags {
+    pub(crate) fn with_flags_of(self, draft: &Draft) -> GivenFlags {
         let command = CommandLine::of_process();
         let since = command
             .word_of("since")
@@ -70,13 +70,13 @@ impl ExistingRowFlag {
         GivenFlags::new(draft, further)
     }
 
-    pub(in crate::cli) fn refuse_for_pattern(self) -> Result<(), ExitCode> {
+    pub(crate) fn refuse_for_pattern(self) -> Result<(), ExitCode> {
         let text = "--existing-row is for one table; name it with --table, and its messages with --subject";
         self.choice.map_or(Ok(()), |_| Err(fail(EXIT_USAGE, text)))
     }
 
     /// Refuses `--null-clears` beside a choice to which it would make no difference.
-    pub(in crate::cli) fn check(self) -> Result<(), ExitCode> {
+    pub(crate) fn check(self) -> Result<(), ExitCode> {
         let cause = match self.choice.filter(|_| self.null_clears.is_some()) {
             Some(ExistingRow::Replace) => "with replace, a null clears its column anyway",
             Some(ExistingRow::Partial(PartialWrite::Keep)) => "keep changes no existing row",
@@ -90,19 +90,19 @@ impl ExistingRowFlag {
 }
 
 /// What the user has asked for.
-pub(in crate::cli) struct ProposalRequest<'a> {
-    pub(in crate::cli) existing_row: ExistingRowFlag,
-    pub(in crate::cli) given: &'a GivenFlags,
-    pub(in crate::cli) command: CommandLine,
+pub(crate) struct ProposalRequest<'a> {
+    pub(crate) existing_row: ExistingRowFlag,
+    pub(crate) given: &'a GivenFlags,
+    pub(crate) command: CommandLine,
     /// The file that the command will write.
-    pub(in crate::cli) out: &'a Path,
+    pub(crate) out: &'a Path,
     /// Whether a person will be asked about the proposal.
-    pub(in crate::cli) will_ask: bool,
+    pub(crate) will_ask: bool,
 }
 
 impl ProposalRequest<'_> {
     /// Returns the document of the file, and the proposal that it has.
-    pub(in crate::cli) fn propose(&self, draft: &Draft) -> Result<(Document, Proposal), ExitCode> {
+    pub(crate) fn propose(&self, draft: &Draft) -> Result<(Document, Proposal), ExitCode> {
         let settings = draft.for_run().load()?.settings;
         let sink = settings.sink.name();
         let has_key = settings.sink_facts().key.is_some();

@@ -5,13 +5,14 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use jetsink_nats::NatsError;
+use jetsink_operations::setup::flags::{Draft, SurveyError};
+use jetsink_operations::storable_streams::{self, ListedStream, StreamChoice, StreamExclusion};
+
 use super::directory::{CLOSE_TIMEOUT, report, safe_name};
 use super::pipelines::PipelineDirectory;
-use crate::cli::flags::{EXIT_USAGE, PipelineFlags};
-use crate::cli::{Done, block_on, connect, fail};
-use crate::nats::NatsError;
-use crate::operations::setup::flags::{Draft, SurveyError};
-use crate::operations::storable_streams::{self, ListedStream, StreamChoice, StreamExclusion};
+use crate::flags::{EXIT_USAGE, PipelineFlags, Report as _};
+use crate::{Done, block_on, connect, fail};
 
 /// PostgreSQL cuts names at 63 bytes. This leaves room for a suffix.
 const MAX_TABLE_BYTES: usize = 54;

@@ -5,18 +5,18 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use jetsink_base::text::{counted, shell_word};
+use jetsink_config::Settings;
+use jetsink_nats::NatsError;
+use jetsink_operations::setup::flags::SurveyError;
+use jetsink_operations::setup::init::portability;
+use jetsink_operations::watchable::{self, Suitability, WatchCandidate};
 use toml::Value;
 
 use super::directory::{self, CLOSE_TIMEOUT, GeneratedDirectory, safe_name};
 use super::{next_steps, setup_commands};
-use crate::base::text::counted;
-use crate::cli::flags::{PipelineFlags, shell_word};
-use crate::cli::{Done, block_on, connect, fail, output};
-use crate::config::Settings;
-use crate::nats::NatsError;
-use crate::operations::setup::flags::SurveyError;
-use crate::operations::setup::init::portability;
-use crate::operations::watchable::{self, Suitability, WatchCandidate};
+use crate::flags::{DocumentChecks as _, PipelineFlags, Report as _};
+use crate::{Done, block_on, connect, fail, output};
 
 /// Also the default name of the directory.
 pub(super) const CONTENTS: &str = "watchers";
@@ -135,7 +135,7 @@ fn report(candidate: &WatchCandidate) -> bool {
 }
 
 /// Whether the user has renamed the file of this durable to `NAME.toml.off`.
-pub(in crate::cli) fn is_turned_off(directory: &Path, stream: &str, durable: &str) -> bool {
+pub(crate) fn is_turned_off(directory: &Path, stream: &str, durable: &str) -> bool {
     directory
         .join(watcher_name(stream, durable) + ".toml.off")
         .exists()

@@ -4,15 +4,16 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use clap::Args;
+use jetsink_base::clock::{Clock as _, SystemClock, Timestamp};
+use jetsink_message::envelope::Headers;
+use jetsink_operations::arguments::parse_time;
+use jetsink_operations::message::OperationMessage;
 
-use super::{Document, HeaderLines, MessageError, OperationMessage, check_subject, read_bytes};
-use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::message::envelope::Headers;
-use crate::operations::arguments::parse_time;
+use super::{Document, HeaderLines, MessageError, check_subject, read_bytes};
 
 /// A message by its parts, or in one file. Commands put `subject` and `message` into a group of which one is required.
 #[derive(Debug, Args)]
-pub(in crate::cli) struct MessageArguments {
+pub(crate) struct MessageArguments {
     /// The subject
     #[arg(long, value_name = "SUBJECT")]
     subject: Option<String>,
@@ -32,13 +33,13 @@ pub(in crate::cli) struct MessageArguments {
 
 /// Where the payload comes from if no argument gives it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::cli) enum WithoutPayload {
+pub(crate) enum WithoutPayload {
     StandardInput,
     Empty,
 }
 
 impl MessageArguments {
-    pub(in crate::cli) fn read(
+    pub(crate) fn read(
         &self,
         without_payload: WithoutPayload,
     ) -> Result<OperationMessage, MessageError> {

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use jetsink_message::envelope::Headers;
 use serde::Deserialize;
 
 use super::MessageError;
-use crate::message::envelope::Headers;
 
 /// Appends `Name: value`. As in NATS, white space around the value is not part of it.
 fn append_whole(headers: &mut Headers, line: &str) -> Result<(), MessageError> {
@@ -43,7 +43,7 @@ fn check_name(name: &str) -> Result<(), MessageError> {
 /// or a list of lines (`["Name: value"]`), which keeps their order.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(try_from = "Written")]
-pub(in crate::cli) struct HeaderLines(pub(in crate::cli) Headers);
+pub(crate) struct HeaderLines(pub(crate) Headers);
 
 impl HeaderLines {
     /// One line, `Name: value`.

@@ -8,17 +8,16 @@ use std::path::{Path, PathBuf};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use jetsink_base::clock::{Clock as _, SystemClock, Timestamp};
+use jetsink_base::input::{Input, InputError};
+use jetsink_base::json;
+use jetsink_base::subject::{SubjectError, SubjectPattern};
 use serde::Deserialize;
 
 pub(super) use arguments::{MessageArguments, WithoutPayload};
 pub(super) use header_lines::HeaderLines;
 
-pub(super) use crate::operations::message::OperationMessage;
-
-use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::base::input::{Input, InputError};
-use crate::base::json;
-use crate::base::subject::{SubjectError, SubjectPattern};
+pub(super) use jetsink_operations::message::OperationMessage;
 
 /// The largest file that is read. No server accepts a larger message.
 const MAX_FILE_BYTES: u64 = 64 << 20;

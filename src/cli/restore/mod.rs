@@ -9,31 +9,31 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use clap::{ArgGroup, Args};
+use jetsink_base::clock::Timestamp;
+use jetsink_base::error::chain;
+use jetsink_base::subject::SubjectPattern;
+use jetsink_base::text::{counted, on_one_line};
+use jetsink_base::value::Url;
+use jetsink_config::Settings;
+use jetsink_message::record::Template;
+use jetsink_nats::{Connection, NatsError};
+use jetsink_operations::arguments::{parse_range, parse_time};
+use jetsink_operations::replay::ReplayError;
+use jetsink_operations::restore::{
+    Archives, PipelinePlan, PipelineRequest, RestoreCounts, RestoreError, RestoreSelection,
+    RestoreSource, StreamPlan, StreamRequest, is_stream_name,
+};
+use jetsink_sinks_contract::ReadBackError;
 
 use super::connection::{ConnectionFlags, ConnectionFlagsError};
 use super::decrypt::Keys;
 use super::flags::{CommandLine, EXIT_USAGE};
 use super::interrupt::Interrupts;
-use super::output::{self, on_one_line};
 use super::progress::TerminalProgress;
 use super::{
     ConfigFile, Done, EXIT_CONFIG, EXIT_DATA, EXIT_UNAVAILABLE, block_on, connect, fail, heading,
+    output,
 };
-use crate::base::clock::Timestamp;
-use crate::base::error::chain;
-use crate::base::subject::SubjectPattern;
-use crate::base::text::counted;
-use crate::base::value::Url;
-use crate::config::Settings;
-use crate::message::record::Template;
-use crate::nats::{Connection, NatsError};
-use crate::operations::arguments::{parse_range, parse_time};
-use crate::operations::replay::ReplayError;
-use crate::operations::restore::{
-    Archives, PipelinePlan, PipelineRequest, RestoreCounts, RestoreError, RestoreSelection,
-    RestoreSource, StreamPlan, StreamRequest, is_stream_name,
-};
-use crate::sinks::ReadBackError;
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("destination").args(["to", "through_pipeline"]).required(true)))]

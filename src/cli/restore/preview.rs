@@ -1,11 +1,12 @@
 //! Says what a restore would do, and what it has done.
 
-use crate::admin::human;
-use crate::base::text::counted;
-use crate::cli::output::{on_one_line, to_stderr};
-use crate::operations::restore::{
+use jetsink_admin::human;
+use jetsink_base::text::{counted, on_one_line};
+use jetsink_operations::restore::{
     Continuation, PipelinePlan, RestoreCounts, RestoreSummary, StreamPlan,
 };
+
+use crate::output::to_stderr;
 
 /// The most consumers that are named.
 const MAX_NAMED_CONSUMERS: usize = 20;

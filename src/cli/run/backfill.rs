@@ -3,15 +3,16 @@
 use std::process::ExitCode;
 
 use clap::{ArgAction, Args};
+use jetsink_base::clock::{Clock as _, SystemClock, Timestamp};
+use jetsink_base::text::{counted, on_one_line};
+use jetsink_config::Loaded;
+use jetsink_daemon::{ConfigSource, Preparation, run_pipeline};
+use jetsink_operations::arguments::parse_time;
+use jetsink_pipeline::{Backfill, Outcome, Report, StreamEnds, Until};
 
 use super::display::RunDisplay;
-use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::base::text::{counted, on_one_line};
-use crate::cli::flags::{EXIT_USAGE, parse_time};
-use crate::cli::{fail, heading, output};
-use crate::config::Loaded;
-use crate::daemon::{ConfigSource, Preparation, run_pipeline};
-use crate::pipeline::{Backfill, Outcome, Report, StreamEnds, Until};
+use crate::flags::EXIT_USAGE;
+use crate::{fail, heading, output};
 
 #[derive(Debug, Args)]
 #[group(multiple = false)]

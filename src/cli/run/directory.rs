@@ -4,20 +4,21 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::ExitCode;
 
+use jetsink_base::error::chain;
+use jetsink_base::text::{counted, on_one_line};
+use jetsink_config::Settings;
+use jetsink_config::directory::ConfigDirectory;
+use jetsink_daemon::directory::PipelineFailure;
+use jetsink_daemon::{self as daemon, Preparation};
+use jetsink_pipeline::{Backfill, StreamEnds, Until};
+use jetsink_telemetry::MessageTotals;
+
 use super::backfill::{LossFlag, describe_losses, has_succeeded, state, why_incomplete};
 use super::display::{RunDisplay, list_command};
 use super::{Arguments, dlq_init, load_again};
-use crate::base::error::chain;
-use crate::base::text::{counted, on_one_line};
-use crate::cli::check::uncovered;
-use crate::cli::flags::EXIT_USAGE;
-use crate::cli::{Done, EXIT_CONFIG, block_on, directory, fail, output};
-use crate::config::Settings;
-use crate::config::directory::ConfigDirectory;
-use crate::daemon::directory::PipelineFailure;
-use crate::daemon::{self, Preparation};
-use crate::pipeline::{Backfill, StreamEnds, Until};
-use crate::telemetry::MessageTotals;
+use crate::check::uncovered;
+use crate::flags::EXIT_USAGE;
+use crate::{Done, EXIT_CONFIG, block_on, directory, fail, output};
 
 /// How one pipeline of a directory has ended.
 struct PipelineSummary {

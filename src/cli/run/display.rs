@@ -6,16 +6,16 @@ use std::process::ExitCode;
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::time::Duration;
 
+use jetsink_base::text::shell_word;
+use jetsink_config::{Loaded, Origin, Settings};
+use jetsink_pipeline::Backfill;
+use jetsink_telemetry::TerminalView;
 use rustix::fs::{FileType, fstat};
 use tokio::time::Instant;
 use tracing::info;
 
-use crate::base::text::shell_word;
-use crate::cli::progress::Progress;
-use crate::cli::{DEFAULT_CONFIG, output};
-use crate::config::{Loaded, Origin, Settings};
-use crate::pipeline::Backfill;
-use crate::telemetry::TerminalView;
+use crate::progress::Progress;
+use crate::{DEFAULT_CONFIG, output};
 
 const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
 /// Between two log lines about the progress, where no terminal shows it.

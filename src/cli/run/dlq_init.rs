@@ -10,22 +10,22 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::backoff::{Backoff, Rng};
+use jetsink_base::error::chain;
+use jetsink_config::Settings;
+use jetsink_config::directory::uses_same_account;
+use jetsink_daemon::Preparation;
+use jetsink_nats::{Connection, FactsReader, NatsError};
+use jetsink_operations::dead_letters::DlqError;
+use jetsink_operations::dead_letters::pipelines::KnownPipelines;
+use jetsink_operations::dead_letters::provision::{
+    ProvisionEvent, ProvisionReport, ProvisionRequest,
+};
 use tokio::time::sleep;
 use tracing::info;
 
-use crate::base::backoff::{Backoff, Rng};
-use crate::base::error::chain;
-use crate::cli::{
+use crate::{
     CommandConnection, EXIT_CONFIG, fail, open, output, refuse, unavailable, with_connection,
-};
-use crate::config::Settings;
-use crate::config::directory::uses_same_account;
-use crate::daemon::Preparation;
-use crate::nats::{Connection, FactsReader, NatsError};
-use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::pipelines::KnownPipelines;
-use crate::operations::dead_letters::provision::{
-    ProvisionEvent, ProvisionReport, ProvisionRequest,
 };
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -6,25 +6,26 @@
 use std::path::Path;
 use std::process::ExitCode;
 
+use jetsink_base::text::{counted, on_one_line, shell_word};
+use jetsink_config::{self as config, Environment, Settings};
+use jetsink_diagnostics::{Finding, Level};
+use jetsink_message::envelope::SourceNames;
+use jetsink_operations::audit::find_lost_commits;
+use jetsink_operations::preview::newest::{self, NewestMatch, SEARCH_TIMEOUT};
+use jetsink_operations::preview::{PreviewKeys, PreviewStages, Previewer};
+use jetsink_operations::setup::columns::{ColumnProposer, DEFAULT_SAMPLE_SIZE};
+use jetsink_operations::setup::flags::Draft;
+use jetsink_pipeline::changes::{self, DestinationState};
+use jetsink_pipeline::{Until, check_sink, reach, review_rules};
+
 use super::Arguments;
 use super::proposal::read_table;
-use crate::base::text::{counted, on_one_line, shell_word};
-use crate::cli::explain::Verdict;
-use crate::cli::flags::{EXIT_USAGE, PipelineFlags};
-use crate::cli::{
+use crate::explain::Verdict;
+use crate::flags::{DocumentChecks as _, DraftChecks as _, EXIT_USAGE, PipelineFlags, Report as _};
+use crate::{
     Done, EXIT_CONFIG, columns, directory, fail, output, refuse, report, unavailable,
     with_connection,
 };
-use crate::config::{self, Environment, Settings};
-use crate::diagnostics::{Finding, Level};
-use crate::message::envelope::SourceNames;
-use crate::operations::audit::find_lost_commits;
-use crate::operations::preview::newest::{self, NewestMatch, SEARCH_TIMEOUT};
-use crate::operations::preview::{PreviewKeys, PreviewStages, Previewer};
-use crate::operations::setup::columns::{ColumnProposer, DEFAULT_SAMPLE_SIZE};
-use crate::operations::setup::flags::Draft;
-use crate::pipeline::changes::{self, DestinationState};
-use crate::pipeline::{Until, check_sink, reach, review_rules};
 
 const JOB: &str = "a dry run";
 const CLOSING: &str = "This was a dry run: nothing was sent, created or consumed. jetsink check --connect tests more.\n";

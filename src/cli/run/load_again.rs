@@ -3,15 +3,15 @@
 use std::process::ExitCode;
 
 use clap::Args;
+use jetsink_base::error::chain;
+use jetsink_base::text::on_one_line;
+use jetsink_config::Settings;
+use jetsink_config::directory::ConfigDirectory;
+use jetsink_jetstream::api::DurableStart;
+use jetsink_pipeline::changes::{LoadError, LoadPlan};
+use jetsink_sinks_contract::OpenError;
 
-use crate::base::error::chain;
-use crate::base::text::on_one_line;
-use crate::cli::{EXIT_CONFIG, EXIT_UNAVAILABLE, fail, heading, output, with_connection};
-use crate::config::Settings;
-use crate::config::directory::ConfigDirectory;
-use crate::jetstream::api::DurableStart;
-use crate::pipeline::changes::{LoadError, LoadPlan};
-use crate::sinks::OpenError;
+use crate::{EXIT_CONFIG, EXIT_UNAVAILABLE, fail, heading, output, with_connection};
 
 #[derive(Clone, Copy, Debug, Args)]
 pub(super) struct LoadFlag {

@@ -20,6 +20,10 @@ mod proposal;
 mod without_file;
 
 use clap::{ArgGroup, Args};
+use jetsink_daemon::{ConfigSource, Preparation, run_pipeline};
+use jetsink_jetstream::api::DurableStart;
+use jetsink_nats::BindMode;
+use jetsink_pipeline::Until;
 
 use self::backfill::{EndFlags, LossFlag};
 use self::display::RunDisplay;
@@ -28,10 +32,6 @@ use self::proposal::ProposalFlags;
 use super::flags::{EXIT_USAGE, FormatFlag, PipelineFlags};
 use super::partition::PartitionFlag;
 use super::{CommandConnection, ConfigFile, Done, EXIT_CONFIG, fail, heading, refuse};
-use crate::daemon::{ConfigSource, Preparation, run_pipeline};
-use crate::jetstream::api::DurableStart;
-use crate::nats::BindMode;
-use crate::pipeline::Until;
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("pipeline").args(["config", "to"])))]

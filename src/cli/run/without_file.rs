@@ -3,16 +3,19 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
+use jetsink_base::text::shell_word;
+use jetsink_config::{Loaded, Settings};
+use jetsink_diagnostics::{Advice, FlagCommands, PipelineForm};
+use jetsink_operations::dead_letters::provision::usual_stream_name;
+use jetsink_operations::setup::flags::{Draft, Survey};
 use tokio::time::timeout;
 
 use super::{Arguments, display, dlq_init};
-use crate::cli::flags::shell_word;
-use crate::cli::standard_output::stop_with_reader;
-use crate::cli::{CommandConnection, EXIT_CONFIG, block_on, fail, output};
-use crate::config::{Loaded, Settings};
-use crate::diagnostics::{Advice, FlagCommands, PipelineForm};
-use crate::operations::dead_letters::provision::usual_stream_name;
-use crate::operations::setup::flags::{Draft, Survey};
+use crate::flags::{
+    DocumentChecks as _, DraftChecks as _, Report as _, refuse_braces, refuse_stars,
+};
+use crate::standard_output::stop_with_reader;
+use crate::{CommandConnection, EXIT_CONFIG, block_on, fail, output};
 
 /// The start does not wait longer for a database, only to print a hint.
 const HINT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -45,11 +48,11 @@ pub(super) fn prepare(
     server: &CommandConnection,
 ) -> Result<(Loaded, Option<String>), ExitCode> {
     let init_flag = arguments.dlq_init;
-    draft.refuse_stars()?;
+    refuse_stars(&draft)?;
     let mut survey = draft.survey(server)?.map_err(|error| error.report())?;
     // Otherwise the pipeline refuses, and its durable keeps the position and the messages.
     if survey.durable.is_none() && survey.stream.keeps_what_is_settled() {
-        draft.refuse_braces()?;
+        refuse_braces(&draft)?;
     }
     draft.refuse_index_of_records()?;
     let mut loaded = draft.load()?;

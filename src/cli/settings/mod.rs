@@ -5,13 +5,13 @@ mod entries;
 mod text;
 
 use clap::Args;
+use jetsink_base::terminal::{self, USUAL_COLUMNS};
+use jetsink_base::text::{nearest, on_one_line};
+use jetsink_config::{self as config, Place, Problem};
+use jetsink_message::expression::function_examples;
 
 use self::entries::SchemaEntry;
 use super::{Done, fail, output};
-use crate::base::terminal::{self, USUAL_COLUMNS};
-use crate::base::text::{nearest, on_one_line};
-use crate::config::{self, Place, Problem};
-use crate::message::expression::function_examples;
 
 /// Longer lines are hard to read.
 const MAX_WIDTH: usize = 100;

@@ -1,8 +1,9 @@
 //! The output of `jetsink settings`.
 
+use jetsink_base::terminal::wrap;
+use jetsink_sinks::setting_flags::RECIPES;
+
 use super::entries::SchemaEntry;
-use crate::base::terminal::wrap;
-use crate::sinks::setting_flags::RECIPES;
 
 const INDENT: &str = "    ";
 const MORE: &str = "To see the whole text of a setting, add its full name to: jetsink settings\n";

@@ -4,9 +4,8 @@ use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs as _};
 use std::time::Duration;
 
+use jetsink_admin::{FolderStatus, PartitionedStatus, Pipeline, Status};
 use serde::{Deserialize, Serialize};
-
-use crate::admin::{FolderStatus, PartitionedStatus, Pipeline, Status};
 
 /// The daemon responds at once, or it hangs.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);

@@ -14,10 +14,11 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
+use jetsink_base::text::on_one_line;
 
 use self::client::{Client, ClientError};
 pub(super) use self::target::Target;
-use super::output::{self, Format, on_one_line};
+use super::output::{self, Format};
 use super::{Done, EXIT_UNAVAILABLE};
 
 /// How often `top` prints the status when it has no terminal.

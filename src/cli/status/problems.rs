@@ -1,7 +1,7 @@
 //! The problems of several pipelines as text. One outage hits many pipelines, and is told once.
 
-use crate::admin::{Reason, Status};
-use crate::diagnostics::Warning;
+use jetsink_admin::{Reason, Status};
+use jetsink_diagnostics::Warning;
 
 /// A pipeline with its first problem.
 #[derive(Clone, Copy)]

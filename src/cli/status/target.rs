@@ -5,15 +5,15 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
+use jetsink_admin::Pipeline;
+use jetsink_base::value::address;
 
 use super::client::{Client, Wanted};
-use crate::admin::Pipeline;
-use crate::base::value::address;
-use crate::cli::{ConfigFile, EXIT_CONFIG, directory, fail};
+use crate::{ConfigFile, EXIT_CONFIG, directory, fail};
 
 /// The daemon to ask.
 #[derive(Debug, Args)]
-pub(in crate::cli) struct Target {
+pub(crate) struct Target {
     /// The daemon's admin listener, such as localhost:9464, instead of the configuration
     #[arg(value_name = "HOST:PORT", value_parser = parse_address, conflicts_with = "address")]
     listener: Option<String>,

@@ -1,12 +1,13 @@
 //! A status as text for people. Subjects and errors come from strangers, so each line is escaped.
 
+use jetsink_admin::Status;
+use jetsink_admin::human::{self, count};
+use jetsink_base::terminal::{self, shortened};
+use jetsink_base::text::on_one_line;
+use jetsink_diagnostics::LEDGER_STEPS;
+
 use super::client::Report;
 use super::problems;
-use crate::admin::Status;
-use crate::admin::human::{self, count};
-use crate::base::terminal::{self, shortened};
-use crate::cli::output::on_one_line;
-use crate::diagnostics::LEDGER_STEPS;
 
 /// The characters of a small chart.
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];

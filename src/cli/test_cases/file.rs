@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, HashSet};
 use std::path::{Path, PathBuf};
 
+use jetsink_base::input::expand_home;
+use jetsink_base::reason::{ReasonCode, Stage};
+use jetsink_operations::cases::{ExpectedRow, METADATA_FIELDS, TestCase};
 use serde::Deserialize;
 use serde_json::Value;
 use toml::Spanned;
 
-use crate::base::input::expand_home;
-use crate::base::reason::{ReasonCode, Stage};
-use crate::cli::message::{Document, HeaderLines, MessageError, read_bytes, read_text};
-use crate::operations::cases::{ExpectedRow, METADATA_FIELDS, TestCase};
-use crate::operations::signing::SigningKeySource;
+use crate::message::{Document, HeaderLines, MessageError, read_bytes, read_text};
+use crate::signing::SignWith;
 
 /// Why the cases cannot be read.
 #[derive(Debug, thiserror::Error)]
@@ -47,7 +47,7 @@ struct RawCase {
     payload_file: Option<PathBuf>,
     /// A text, or a time of TOML.
     stored_at: Option<toml::Value>,
-    sign: Option<SigningKeySource>,
+    sign: Option<SignWith>,
     #[serde(default)]
     assume_signed: bool,
     expect: Spanned<String>,
@@ -166,7 +166,7 @@ impl CaseFile<'_> {
         Ok(TestCase {
             message,
             name: raw.name,
-            sign: raw.sign.map(|sign| sign.beside(self.path)),
+            sign: raw.sign.map(|SignWith(key)| key.beside(self.path)),
             assume_signed: raw.assume_signed,
             expect,
             stage,

@@ -7,14 +7,14 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
+use jetsink_base::error::chain;
+use jetsink_base::text::{counted, on_one_line};
+use jetsink_operations::cases::{CaseEvaluator, CaseResult};
+use jetsink_operations::finding::FindingReport;
 use serde_json::json;
 
-use super::output::{self, Format, on_one_line};
+use super::output::{self, Format};
 use super::{ConfigFile, Done, EXIT_CONFIG, fail, refuse_input};
-use crate::base::error::chain;
-use crate::base::text::counted;
-use crate::operations::cases::{CaseEvaluator, CaseResult};
-use crate::operations::finding::FindingReport;
 
 #[derive(Debug, Args)]
 pub(super) struct Arguments {

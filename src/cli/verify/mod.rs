@@ -7,20 +7,21 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{ArgGroup, Args};
+use jetsink_base::error::chain;
+use jetsink_message::envelope::{Headers, SourceNames};
+use jetsink_operations::finding::{FindingOutcome, FindingReport};
+use jetsink_operations::message::OperationMessage;
+use jetsink_operations::signing::{self, SigningKeySource};
+use jetsink_stages::authenticity::Authenticity;
+use jetsink_stages::explain::{SignatureRuleFound, explain};
 use serde_json::json;
 
 use self::source::SourceError;
 use super::flags::EXIT_USAGE;
-use super::message::{MessageArguments, OperationMessage};
+use super::message::MessageArguments;
 use super::output::{self, Format};
 use super::signing::{KeyArguments, RuleArguments, Rules};
 use super::{Done, EXIT_CONFIG, EXIT_DATA, EXIT_UNAVAILABLE, fail};
-use crate::base::error::chain;
-use crate::message::envelope::{Headers, SourceNames};
-use crate::operations::finding::{FindingOutcome, FindingReport};
-use crate::operations::signing::{self, SigningKeySource};
-use crate::stages::authenticity::Authenticity;
-use crate::stages::explain::{SignatureRuleFound, explain};
 
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("what").required(true)

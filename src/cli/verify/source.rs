@@ -5,19 +5,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use jetsink_base::input::Input;
+use jetsink_config::Settings;
+use jetsink_dead_letter::{self as dead_letter, ParseError, Part};
+use jetsink_message::envelope::HeaderBlockError;
+use jetsink_nats::{Connection, NatsError, StreamReader};
+use jetsink_operations::dead_letters::DlqError;
+use jetsink_operations::dead_letters::original::{original, original_in_letter};
+use jetsink_operations::message::OperationMessage;
 use serde::de::IgnoredAny;
 
 use super::Arguments;
-use crate::base::input::Input;
-use crate::cli::dlq::Terminal;
-use crate::cli::message::{MessageError, OperationMessage, WithoutPayload, read_text};
-use crate::cli::{block_on, connect};
-use crate::config::Settings;
-use crate::dead_letter::{self, ParseError, Part};
-use crate::message::envelope::HeaderBlockError;
-use crate::nats::{Connection, NatsError, StreamReader};
-use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::original::{original, original_in_letter};
+use crate::dlq::Terminal;
+use crate::message::{MessageError, WithoutPayload, read_text};
+use crate::{block_on, connect};
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 

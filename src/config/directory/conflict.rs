@@ -1,14 +1,14 @@
 //! What two pipelines cannot both use.
 
-use crate::base::subject::filters_overlap;
-use crate::base::value::InvalidValue;
-use crate::config::{Problem, Settings};
+use jetsink_base::subject::filters_overlap;
+use jetsink_base::value::InvalidValue;
+use jetsink_sinks_contract::{DestinationKind, Sharing};
 
 use super::PipelineFile;
-use crate::sinks::{DestinationKind, Sharing};
+use crate::{Problem, Settings};
 
 /// Why `file` cannot run beside the pipeline `other`, if it cannot.
-pub(crate) fn conflict(file: &PipelineFile, other: &str, theirs: &Settings) -> Option<Problem> {
+pub fn conflict(file: &PipelineFile, other: &str, theirs: &Settings) -> Option<Problem> {
     let ours = &file.loaded.settings;
     let (key, resource, remedy) = shared_durable(ours, theirs)
         .or_else(|| shared_stdout(ours, theirs))
@@ -38,12 +38,12 @@ type Shared = (String, String, &'static str);
 
 /// Whether two pipelines certainly read one stream. With other credentials, the same name can be
 /// that of another account's stream.
-pub(crate) fn reads_same_stream(ours: &Settings, theirs: &Settings) -> bool {
+pub fn reads_same_stream(ours: &Settings, theirs: &Settings) -> bool {
     ours.consumer.stream == theirs.consumer.stream && uses_same_account(ours, theirs)
 }
 
 /// Whether both connect to one server with the same credentials.
-pub(crate) fn uses_same_account(ours: &Settings, theirs: &Settings) -> bool {
+pub fn uses_same_account(ours: &Settings, theirs: &Settings) -> bool {
     let our_server = &ours.connection;
     let their_server = &theirs.connection;
     let is_their_server = |server| their_server.servers.contains(server);

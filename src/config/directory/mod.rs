@@ -10,52 +10,53 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-pub(crate) use self::conflict::{conflict, reads_same_stream, uses_same_account};
+use jetsink_base::input::{Input, expand_home};
+use jetsink_base::value::InvalidValue;
+use jetsink_telemetry::{AdminSettings, LoggingSettings};
+
+pub use self::conflict::{conflict, reads_same_stream, uses_same_account};
 use super::extends::{Chain, Layers, identity};
 use super::{ConfigError, Environment, Loaded, Origin, Place, Problem, Settings, document};
-use crate::base::input::{Input, expand_home};
-use crate::base::value::InvalidValue;
-use crate::telemetry::{AdminSettings, LoggingSettings};
 
 /// The configuration of a directory.
 #[derive(Debug)]
-pub(crate) struct ConfigDirectory {
+pub struct ConfigDirectory {
     /// By name.
-    pub(crate) pipelines: BTreeMap<String, Checked>,
+    pub pipelines: BTreeMap<String, Checked>,
     /// Files that others extend and that are no pipeline themselves, by name.
-    pub(crate) shared: BTreeMap<String, PathBuf>,
-    pub(crate) process: ProcessSettings,
+    pub shared: BTreeMap<String, PathBuf>,
+    pub process: ProcessSettings,
     /// Warnings about the directory. Those about a pipeline are in its settings.
-    pub(crate) warnings: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 /// A valid file, or what is wrong with it.
-pub(crate) type Checked = Result<PipelineFile, Arc<ConfigError>>;
+pub type Checked = Result<PipelineFile, Arc<ConfigError>>;
 
 /// A valid file of a directory.
 #[derive(Clone, Debug)]
-pub(crate) struct PipelineFile {
+pub struct PipelineFile {
     path: PathBuf,
-    pub(crate) loaded: Loaded,
+    pub loaded: Loaded,
 }
 
 /// The sections that all pipelines of a process share.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct ProcessSettings {
-    pub(crate) admin: AdminSettings,
-    pub(crate) logging: LoggingSettings,
+pub struct ProcessSettings {
+    pub admin: AdminSettings,
+    pub logging: LoggingSettings,
 }
 
 /// Whether `-c` names a directory.
-pub(crate) fn is_directory(path: &Path) -> bool {
+pub fn is_directory(path: &Path) -> bool {
     Input::argument(path) != Input::Stdin && expand_home(path).is_dir()
 }
 
 /// The file that the pipelines of a generated directory extend.
-pub(crate) const SHARED_FILE: &str = "shared-by-pipelines.toml";
+pub const SHARED_FILE: &str = "shared-by-pipelines.toml";
 
 /// Whether `jetsink init --stream '*'` or `--table '*'` has written into this directory.
-pub(crate) fn is_generated(path: &Path) -> bool {
+pub fn is_generated(path: &Path) -> bool {
     expand_home(path).join(SHARED_FILE).is_file()
 }
 
@@ -64,7 +65,7 @@ impl ConfigDirectory {
     ///
     /// # Errors
     /// The directory itself cannot be read.
-    pub(crate) fn load(
+    pub fn load(
         path: &Path,
         environment: &Environment,
         in_use: Option<&ProcessSettings>,
@@ -122,7 +123,7 @@ impl ConfigDirectory {
     }
 
     /// The pipelines whose files are valid.
-    pub(crate) fn valid(&self) -> impl Iterator<Item = (&String, &PipelineFile)> + Clone {
+    pub fn valid(&self) -> impl Iterator<Item = (&String, &PipelineFile)> + Clone {
         let pipelines = self.pipelines.iter();
         pipelines.filter_map(|(name, checked)| Some((name, checked.as_ref().ok()?)))
     }
@@ -271,12 +272,12 @@ fn check(
 }
 
 /// The result for a file that is wrong because of this problem.
-pub(crate) fn refusal(problem: Problem) -> Checked {
+pub fn refusal(problem: Problem) -> Checked {
     Err(Arc::new(ConfigError::Invalid(vec![problem])))
 }
 
 /// A problem of a file as a whole.
-pub(crate) fn wrong_file(path: &Path, what: &str, remedy: &str) -> ConfigError {
+pub fn wrong_file(path: &Path, what: &str, remedy: &str) -> ConfigError {
     ConfigError::Invalid(vec![Problem {
         place: whole_file(path),
         key: None,

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::base::value::InvalidValue;
+use jetsink_base::value::InvalidValue;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Language {

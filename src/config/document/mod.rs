@@ -6,11 +6,12 @@ mod yaml_json_values;
 
 use std::path::Path;
 
+use jetsink_base::input::{Input, InputError, SMALL_FILE};
+use jetsink_base::value::InvalidValue;
+
 use self::language::Language;
 use super::problem::{ConfigError, Place, Problem, printable};
 use super::written::{Findings, Written};
-use crate::base::input::{Input, InputError, SMALL_FILE};
-use crate::base::value::InvalidValue;
 
 /// The text of the file.
 ///

@@ -5,7 +5,7 @@ use toml::Spanned;
 use toml::de::{DeInteger, DeTable, DeValue};
 
 use super::Document;
-use crate::config::keys::join;
+use crate::keys::join;
 
 impl Document<'_> {
     pub(super) fn toml(&mut self) -> Option<Map<String, Value>> {

@@ -6,14 +6,14 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use jetsink_base::json;
+use jetsink_base::value::InvalidValue;
 use serde::Deserialize;
 use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value};
 
 use super::Document;
-use crate::base::json;
-use crate::base::value::InvalidValue;
-use crate::config::keys::join;
+use crate::keys::join;
 
 /// The most bytes of paths and strings in a document. YAML aliases can multiply a small file.
 const MAX_EXPANDED_BYTES: usize = 4 << 20;

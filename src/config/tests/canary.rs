@@ -208,7 +208,7 @@ const URLS: &[(&str, &str, &str)] = &[
         "https://u:CANARY@s3.example/CANARY",
     ),
     ("object_store", "proxy", "http://u:CANARY@proxy"),
-    #[cfg(feature = "iceberg")]
+    #[cfg(feature = "_full-tests")]
     ("iceberg", "catalog", "https://u:CANARY@catalog/CANARY"),
 ];
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::{load_text, with};
-use crate::config::{Environment, Origin};
+use crate::{Environment, Origin};
 
 /// What is written, the key whose default gives way, and its value then.
 type Case<'text> = (&'text [(&'text str, &'text str)], &'text str, Value);
@@ -141,7 +141,6 @@ fn a_default_that_contradicts_nothing_stays() {
     assert!(loaded.settings.defaulted.batch_size && !loaded.settings.defaulted.expires);
 }
 
-#[cfg(all(feature = "http", feature = "postgres"))]
 #[test]
 fn the_output_of_show_config_delivers_as_the_configuration_did() {
     let table = "sink.type = 'postgres'\nsink.postgres = { url_env = 'DB_URL', table = 'orders' }";
@@ -182,7 +181,6 @@ fn the_order_is_not_given_up_silently() {
     assert!(!warns(&[nak, ("delivery.order", "any")], "any order"));
 }
 
-#[cfg(feature = "http")]
 #[test]
 fn the_order_of_a_sink_gives_way_to_strict() {
     let written = [
@@ -192,11 +190,10 @@ fn the_order_of_a_sink_gives_way_to_strict() {
     ];
     assert_eq!(
         with(&written).unwrap().settings.delivery.order,
-        crate::delivery::Order::Stream
+        jetsink_delivery::Order::Stream
     );
 }
 
-#[cfg(feature = "object_store")]
 #[test]
 fn a_bucket_without_in_progress_gets_a_warning() {
     let (kind, url) = (

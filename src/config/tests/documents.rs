@@ -9,7 +9,7 @@ use super::super::{document, inspect};
 use super::{Environment, load};
 
 fn repository() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
+    Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))
 }
 
 #[test]

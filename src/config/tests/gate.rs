@@ -1,23 +1,24 @@
 //! The sections of the gate: their rules, and what must go together.
 
-use super::{Environment, MINIMAL, load_text, problems};
-use crate::base::clock::Timestamp;
-use crate::base::secret::SecretSource;
-use crate::base::subject::SubjectPattern;
-use crate::config::{Loaded, Settings};
-use crate::dead_letter::SubjectToken;
-use crate::runner::BreakerSettings;
-use crate::stages::authenticity::{
+use jetsink_base::clock::Timestamp;
+use jetsink_base::secret::SecretSource;
+use jetsink_base::subject::SubjectPattern;
+use jetsink_dead_letter::SubjectToken;
+use jetsink_runner::BreakerSettings;
+use jetsink_stages::authenticity::{
     Algorithm, Authenticity, AuthenticityRule, AuthenticitySettings, KeySettings, SignatureRule,
     SignedField,
 };
-use crate::stages::metadata::{
+use jetsink_stages::metadata::{
     MetadataRule, MetadataValues, SecurityLabelRule, SecurityLabelSettings,
 };
-use crate::stages::policy::{Policy, PolicyRule, PolicySettings};
+use jetsink_stages::policy::{Policy, PolicyRule, PolicySettings};
+
+use super::{Environment, MINIMAL, load_text, problems};
+use crate::{Loaded, Settings};
 
 /// The minimal file and these lines.
-fn load(lines: &str) -> Result<Loaded, crate::config::ConfigError> {
+fn load(lines: &str) -> Result<Loaded, crate::ConfigError> {
     load_text(&format!("{MINIMAL}\n{lines}"), &Environment::default())
 }
 
@@ -618,12 +619,12 @@ fn rules_have_their_lines() {
 
 #[test]
 fn shown_rules_load_to_the_same_settings() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/config/signed.toml");
-    let loaded = crate::config::load(std::path::Path::new(path), &Environment::default()).unwrap();
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../config/signed.toml");
+    let loaded = crate::load(std::path::Path::new(path), &Environment::default()).unwrap();
     let text = loaded.effective.to_toml();
     let again = load_text(&text, &Environment::default()).unwrap();
     assert_eq!(
-        crate::config::Settings {
+        crate::Settings {
             defaulted: loaded.settings.defaulted,
             has_payload_choice: loaded.settings.has_payload_choice,
             ..again.settings
@@ -651,7 +652,7 @@ fn dead_letter_settings_choose_redaction_and_subject() {
     let redacted = |lines: &str, source_keeps_messages: bool| {
         let record = dead_letter(lines).record;
         let record = record.for_message(
-            &crate::message::envelope::Headers::new(),
+            &jetsink_message::envelope::Headers::new(),
             source_keeps_messages,
         );
         record.redact_headers.names().join(" ")

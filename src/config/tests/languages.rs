@@ -59,9 +59,12 @@ fn a_text_in_another_language_than_its_name_gets_one_error() {
 }
 
 #[test]
-#[cfg(all(feature = "iceberg", feature = "kafka"))]
+#[cfg(feature = "_full-tests")]
 fn every_example_means_the_same_in_each_language_and_as_show_config_prints_it() {
-    for entry in std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("config")).unwrap() {
+    for entry in
+        std::fs::read_dir(Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../..")).join("config"))
+            .unwrap()
+    {
         let path = entry.unwrap().path();
         if path.to_str().unwrap().ends_with("-cases.toml") {
             continue;

@@ -2,7 +2,7 @@
 
 mod canary;
 mod defaults;
-#[cfg(all(feature = "iceberg", feature = "kafka"))]
+#[cfg(feature = "_full-tests")]
 mod documents;
 mod gate;
 mod languages;
@@ -10,6 +10,8 @@ mod pairs;
 mod quotes;
 mod spellings;
 mod texts;
+mod transform;
+mod watch;
 
 use std::path::PathBuf;
 

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_base::secret::{Secret, SecretSource};
+use jetsink_jetstream::connection::SignIn;
+use jetsink_nats::{ConsumerStorage, DeliverPolicy};
+
 use super::{problems, with};
-use crate::base::clock::Timestamp;
-use crate::base::secret::{Secret, SecretSource};
-use crate::nats::{ConsumerStorage, DeliverPolicy, SignIn};
 
 /// Overrides that must give exactly one problem, the key of this problem, and a word of its text.
 type Case<'text> = (&'text [(&'text str, &'text str)], &'text str, &'text str);

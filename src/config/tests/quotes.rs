@@ -1,8 +1,8 @@
 //! Every setting in quotes, by variable and by `--set`.
 
 use super::*;
-use crate::config::keys::{self, Kind};
-use crate::config::{Assignment, variable_of};
+use crate::keys::{self, Kind};
+use crate::{Assignment, variable_of};
 
 /// The settings whose quotes can be meant, by the end of their path: expressions, and values that
 /// are passed on.
@@ -23,8 +23,7 @@ fn by_variable_and_flag(path: &str, text: &str) -> [Result<Loaded, ConfigError>;
     let variable = Environment::with([(&*variable_of(path), text)]);
     let mut flag = Environment::default();
     flag.flags.push(Assignment::of_flag("--set", path, text));
-    [variable, flag]
-        .map(|environment| crate::config::parse(MINIMAL, "c.toml".as_ref(), &environment))
+    [variable, flag].map(|environment| crate::parse(MINIMAL, "c.toml".as_ref(), &environment))
 }
 
 fn is_refused(path: &str, text: &str, cause: &str) -> [bool; 2] {
@@ -103,7 +102,6 @@ fn a_list_is_refused_in_braces_and_with_quoted_members() {
     assert_eq!(is_refused(path, r#"["A", "B", "C"]"#, ""), [false; 2]);
 }
 
-#[cfg(feature = "http")]
 #[test]
 fn a_field_in_quotes_is_refused() {
     for (body, refused) in [("\"payload.doc\"", true), ("r\"payload.doc\"", false)] {
@@ -114,7 +112,6 @@ fn a_field_in_quotes_is_refused() {
     }
 }
 
-#[cfg(feature = "http")]
 #[test]
 fn an_expression_in_quotes_gets_a_warning_unless_it_is_plain_text() {
     for (body, warns) in [

@@ -75,7 +75,7 @@ fn a_time_without_an_offset_is_utc_with_a_warning() {
         let lines =
             format!("consumer.deliver_policy = 'start_time'\nconsumer.start_time = {typed}");
         let start = with_lines(&lines).unwrap().settings.consumer.start_time;
-        assert_eq!(start, crate::base::clock::Timestamp::from_rfc3339(utc));
+        assert_eq!(start, jetsink_base::clock::Timestamp::from_rfc3339(utc));
         assert!(warnings(&lines).contains(&format!(
             "consumer.start_time: has no offset and is read as {utc}"
         )));
@@ -195,7 +195,7 @@ fn a_text_that_would_lose_or_misplace_data_is_refused_and_its_remedy_passes() {
     }
 }
 
-#[cfg(feature = "kafka")]
+#[cfg(feature = "_full-tests")]
 #[test]
 fn a_plain_password_goes_to_another_kafka_host_only_with_a_choice_of_tls() {
     for (brokers, more, is_valid) in [

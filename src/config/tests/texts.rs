@@ -1,15 +1,15 @@
 //! Texts, places, formats and the environment.
 
+use jetsink_dead_letter::RecordSettings;
+use jetsink_jetstream::connection::SignIn;
+use jetsink_runner::DeliverySettings;
+use jetsink_sinks_file::FileSettings;
+use jetsink_sinks_stdout::StdoutSettings;
+use jetsink_stages::GateSettings;
+use jetsink_telemetry::{AdminSettings, LoggingSettings};
 use proptest::prelude::{any, prop_assert, proptest};
 
 use super::{ConfigError, Environment, MINIMAL, load_text, problems, with};
-use crate::dead_letter::RecordSettings;
-use crate::nats::SignIn;
-use crate::runner::DeliverySettings;
-use crate::sinks::file::FileSettings;
-use crate::sinks::stdout::StdoutSettings;
-use crate::stages::GateSettings;
-use crate::telemetry::{AdminSettings, LoggingSettings};
 
 #[test]
 fn missing_keys_have_the_defaults_of_the_components() {
@@ -336,7 +336,7 @@ fn shown_configuration_loads_to_the_same_settings() {
     let loaded = loaded.unwrap();
     let again = load_text(&loaded.effective.to_toml(), &Environment::default()).unwrap();
     assert_eq!(
-        crate::config::Settings {
+        crate::Settings {
             defaulted: loaded.settings.defaulted,
             has_payload_choice: loaded.settings.has_payload_choice,
             ..again.settings

@@ -1,13 +1,16 @@
+//! The warnings about rules and paths that never match.
+
 use std::ops::RangeInclusive;
 use std::path::Path;
 
-use super::*;
-use crate::config::{self, Environment, Settings};
-use crate::delivery::Gate as _;
-use crate::jetstream::api::StreamConfig;
-use crate::message::record::Record;
-use crate::stages::Gate;
-use crate::testing::builders::envelope;
+use jetsink_delivery::Gate as _;
+use jetsink_jetstream::api::StreamConfig;
+use jetsink_message::envelope::builder::envelope;
+use jetsink_message::record::Record;
+use jetsink_stages::Gate;
+use jetsink_stages::watch::*;
+
+use crate::{Environment, Settings};
 
 const STDOUT: &str = "sink.type = 'stdout'\n";
 
@@ -15,7 +18,7 @@ fn settings(toml: &str) -> Settings {
     let toml = format!(
         "nats.servers = ['nats://127.0.0.1:1']\nconsumer = {{ stream = 'S', durable = 'd' }}\n{toml}"
     );
-    let loaded = config::parse(&toml, Path::new("jetsink.toml"), &Environment::with([]));
+    let loaded = crate::parse(&toml, Path::new("jetsink.toml"), &Environment::with([]));
     loaded.unwrap().settings
 }
 

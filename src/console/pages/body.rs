@@ -3,11 +3,11 @@
 use std::ops::Range;
 
 use indicatif::HumanCount;
+use jetsink_admin::human;
+use jetsink_base::text::on_one_line;
 
 use super::indent::indent;
-use crate::admin::human;
-use crate::base::text::on_one_line;
-use crate::console::mark::Mark;
+use crate::mark::Mark;
 
 /// Bytes that a page shows.
 const SHOWN_BYTES: usize = 16 << 10;

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use indicatif::{HumanCount, HumanDuration};
+use jetsink_base::clock::Timestamp;
 
 use super::text::letters;
-use crate::base::clock::Timestamp;
-use crate::console::timeline::{Buckets, DAY, Timeline};
+use crate::timeline::{Buckets, DAY, Timeline};
 
 /// The height of the drawing in its own units.
 const HEIGHT: u64 = 1000;

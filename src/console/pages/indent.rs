@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use crate::base::json;
+use jetsink_base::json;
 
 /// A larger body is shown as it is stored.
 const MAX_BODY_BYTES: usize = 256 << 10;

@@ -8,22 +8,22 @@ use axum::body::Bytes;
 use axum::extract::{RawQuery, State};
 use axum::response::Redirect;
 use indicatif::HumanCount;
+use jetsink_operations::dead_letters::DlqError;
 
 use super::body::Body;
 use super::text::{Meter, letters, long};
 use super::titles::counts_by_title;
 use super::{Page, Problem, render};
-use crate::console::Console;
-use crate::console::job::{Job, State as JobState};
-use crate::console::params::{Filter, Params};
-use crate::console::transcript::Line;
-use crate::console::work::{Action, Figures, MAX_LETTERS, Preview, RouteChoice, Scope, Work};
-use crate::operations::dead_letters::DlqError;
+use crate::Console;
+use crate::job::{Job, State as JobState};
+use crate::params::{Filter, Params};
+use crate::transcript::Line;
+use crate::work::{Action, Figures, MAX_LETTERS, Preview, RouteChoice, Scope, Work};
 
 const MAX_CAUSES: usize = 5;
 
 #[derive(Template)]
-#[template(path = "console/templates/job.html", config = "src/admin/askama.toml")]
+#[template(path = "job.html")]
 struct JobPage<'a> {
     stream: &'a str,
     id: u64,

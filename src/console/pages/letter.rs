@@ -6,28 +6,28 @@ use askama::Template;
 use axum::extract::{RawQuery, State};
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse as _, Response};
+use jetsink_base::position::Position;
+use jetsink_config::Settings;
+use jetsink_dead_letter::Recovered;
+use jetsink_delivery::Rejection;
+use jetsink_operations::dead_letters::cause::cause;
+use jetsink_operations::dead_letters::letter::Letter;
+use jetsink_operations::dead_letters::original::OriginalFinder;
+use jetsink_operations::dead_letters::reader::letter_at;
+use jetsink_operations::dead_letters::session::DlqSession;
+use jetsink_operations::dead_letters::{DlqError, KeepReason, separate_kept};
+use jetsink_operations::preview::PreviewOutcome;
+use jetsink_operations::redrive::forecast;
+use jetsink_sinks_contract::TableRows;
 
 use super::body::Body;
 use super::text::{PreviewText, Row, age, long, short, time};
 use super::titles::title_of;
 use super::{Page, Problem, render};
-use crate::base::position::Position;
-use crate::config::Settings;
-use crate::console::mark::Evidence;
-use crate::console::params::{Filter, Params};
-use crate::console::survey::Neighbours;
-use crate::console::{Console, mark};
-use crate::dead_letter::Recovered;
-use crate::delivery::Rejection;
-use crate::operations::dead_letters::cause::cause;
-use crate::operations::dead_letters::letter::Letter;
-use crate::operations::dead_letters::original::OriginalFinder;
-use crate::operations::dead_letters::reader::letter_at;
-use crate::operations::dead_letters::session::DlqSession;
-use crate::operations::dead_letters::{DlqError, KeepReason, separate_kept};
-use crate::operations::preview::PreviewOutcome;
-use crate::operations::redrive::forecast;
-use crate::sinks::TableRows;
+use crate::Console;
+use crate::mark::{self, Evidence};
+use crate::params::{Filter, Params};
+use crate::survey::Neighbours;
 
 const MAX_HEADERS: usize = 256;
 const MAX_EDITED_BYTES: usize = 128 << 10;
@@ -35,10 +35,7 @@ const ENCRYPTED: &str =
     "The payload is encrypted. Start the console with --key-file FILE to see it.";
 
 #[derive(Template)]
-#[template(
-    path = "console/templates/letter.html",
-    config = "src/admin/askama.toml"
-)]
+#[template(path = "letter.html")]
 struct LetterPage<'a> {
     stream: &'a str,
     /// The filter of the list that has led here.

@@ -19,18 +19,18 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{StatusCode, Uri};
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
+use jetsink_base::error::chain;
+use jetsink_operations::dead_letters::DlqError;
 
 use super::Console;
 use super::params::InputError;
-use crate::base::error::chain;
-use crate::operations::dead_letters::DlqError;
 
 /// Room for an edited payload in percent-encoding.
 const MAX_FORM_BYTES: usize = 1 << 20;
-const STYLE: &str = concat!(
-    include_str!("../../admin/theme.css"),
-    include_str!("../templates/console.css")
-);
+const STYLE: [&str; 2] = [
+    jetsink_admin::THEME,
+    include_str!("../templates/console.css"),
+];
 const SCRIPT: &str = include_str!("../templates/console.js");
 
 /// All routes are on one level below the token, so that pages can link to each other without it.
@@ -57,7 +57,7 @@ async fn add_slash(uri: Uri) -> Redirect {
 }
 
 async fn style() -> impl IntoResponse {
-    ([(CONTENT_TYPE, "text/css; charset=utf-8")], STYLE)
+    ([(CONTENT_TYPE, "text/css; charset=utf-8")], STYLE.concat())
 }
 
 async fn script() -> impl IntoResponse {
@@ -80,10 +80,7 @@ fn render(page: &impl Template) -> Page {
 
 /// The page of a request that has failed.
 #[derive(Template)]
-#[template(
-    path = "console/templates/problem.html",
-    config = "src/admin/askama.toml"
-)]
+#[template(path = "problem.html")]
 struct Problem {
     status: StatusCode,
     title: &'static str,

@@ -10,6 +10,10 @@ use axum::extract::{RawQuery, State};
 use axum::http::StatusCode;
 use axum::response::Html;
 use indicatif::HumanCount;
+use jetsink_base::reason::Stage;
+use jetsink_operations::dead_letters::DlqError;
+use jetsink_operations::dead_letters::frequent::FrequentValues;
+use jetsink_operations::dead_letters::pipelines::KnownPipelines;
 use tokio::time::timeout;
 
 use super::chart::Chart;
@@ -17,14 +21,10 @@ use super::letter::payload_start;
 use super::text::{Meter, Row, letters, long, short};
 use super::titles::{counts_by_title, title_of};
 use super::{Problem, render};
-use crate::base::reason::Stage;
-use crate::console::Console;
-use crate::console::params::{Filter, InputError, Params};
-use crate::console::survey::{Findings, Freshness, Survey};
-use crate::console::timeline::Buckets;
-use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::frequent::FrequentValues;
-use crate::operations::dead_letters::pipelines::KnownPipelines;
+use crate::Console;
+use crate::params::{Filter, InputError, Params};
+use crate::survey::{Findings, Freshness, Survey};
+use crate::timeline::Buckets;
 
 const PAGE_ROWS: usize = 25;
 const PAYLOADS_TIMEOUT: Duration = Duration::from_secs(3);
@@ -36,10 +36,7 @@ const MAX_SERIES: usize = 5;
 const MAX_LINKED_BYTES: usize = 1024;
 
 #[derive(Template)]
-#[template(
-    path = "console/templates/overview.html",
-    config = "src/admin/askama.toml"
-)]
+#[template(path = "overview.html")]
 struct Overview<'a> {
     stream: &'a str,
     view: &'a View,

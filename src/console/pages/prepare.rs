@@ -5,20 +5,17 @@ use std::sync::Arc;
 
 use askama::Template;
 use axum::extract::{RawQuery, State};
+use jetsink_operations::dead_letters::pipelines::{KnownPipeline, KnownPipelines};
 
 use super::letter::editable_payload;
 use super::text::letters;
 use super::{Page, job, render};
-use crate::console::Console;
-use crate::console::params::Params;
-use crate::console::work::{MAX_LETTERS, RouteChoice, Scope};
-use crate::operations::dead_letters::pipelines::{KnownPipeline, KnownPipelines};
+use crate::Console;
+use crate::params::Params;
+use crate::work::{MAX_LETTERS, RouteChoice, Scope};
 
 #[derive(Template)]
-#[template(
-    path = "console/templates/prepare.html",
-    config = "src/admin/askama.toml"
-)]
+#[template(path = "prepare.html")]
 struct Prepare<'a> {
     stream: &'a str,
     is_redrive: bool,

@@ -4,18 +4,18 @@
 use std::time::Duration;
 
 use indicatif::{HumanCount, HumanDuration};
+use jetsink_admin::human;
+use jetsink_base::clock::{Clock as _, SystemClock, Timestamp};
+use jetsink_base::text::on_one_line;
+use jetsink_config::Settings;
+use jetsink_operations::dead_letters::KeepReason;
+use jetsink_operations::dead_letters::letter::Letter;
+use jetsink_operations::dead_letters::pipelines::KnownPipelines;
+use jetsink_operations::preview::PreviewOutcome;
+use jetsink_operations::redrive::Prediction;
 
 use super::titles::title_of;
-use crate::admin::human;
-use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::base::text::on_one_line;
-use crate::config::Settings;
-use crate::console::transcript::Phase;
-use crate::operations::dead_letters::KeepReason;
-use crate::operations::dead_letters::letter::Letter;
-use crate::operations::dead_letters::pipelines::KnownPipelines;
-use crate::operations::preview::PreviewOutcome;
-use crate::operations::redrive::Prediction;
+use crate::transcript::Phase;
 
 /// Characters of a text in a list.
 const SHORT_CHARACTERS: usize = 200;
@@ -26,7 +26,7 @@ pub(super) fn short(text: &str) -> String {
     cut(text, SHORT_CHARACTERS)
 }
 
-pub(in crate::console) fn long(text: &str) -> String {
+pub(crate) fn long(text: &str) -> String {
     cut(text, LONG_CHARACTERS)
 }
 
@@ -62,8 +62,8 @@ pub(super) fn age(at: Timestamp) -> String {
 
 /// A dead letter in a list.
 #[derive(Clone)]
-pub(in crate::console) struct Row {
-    pub(in crate::console) sequence: u64,
+pub(crate) struct Row {
+    pub(crate) sequence: u64,
     rejected_at: Timestamp,
     pub(super) reason: String,
     pub(super) subject: String,
@@ -75,7 +75,7 @@ pub(in crate::console) struct Row {
 }
 
 impl Row {
-    pub(in crate::console) fn of(letter: &Letter) -> Self {
+    pub(crate) fn of(letter: &Letter) -> Self {
         let summary = &letter.summary;
         Self {
             payload: None,
@@ -106,7 +106,7 @@ impl Row {
 
 /// What the current configuration would do with a message.
 #[derive(Clone)]
-pub(in crate::console) struct PreviewText {
+pub(crate) struct PreviewText {
     /// The class of the theme: `good`, `warn` or `bad`.
     pub(super) state: &'static str,
     pub(super) verdict: &'static str,
@@ -114,10 +114,7 @@ pub(in crate::console) struct PreviewText {
 }
 
 impl PreviewText {
-    pub(in crate::console) fn of(
-        forecast: &Result<PreviewOutcome, KeepReason>,
-        settings: &Settings,
-    ) -> Self {
+    pub(crate) fn of(forecast: &Result<PreviewOutcome, KeepReason>, settings: &Settings) -> Self {
         if settings.consumer.watches() {
             return Self::predicted(&Prediction::Watched);
         }
@@ -150,7 +147,7 @@ impl PreviewText {
     }
 
     /// For a row of a preview.
-    pub(in crate::console) fn predicted(prediction: &Prediction) -> Self {
+    pub(crate) fn predicted(prediction: &Prediction) -> Self {
         match prediction {
             Prediction::Unchecked => {
                 Self::unknown("The console has no usable configuration of its pipeline.")

@@ -1,10 +1,11 @@
 //! What the console calls a pipeline.
 
+use jetsink_admin::Pipeline;
+use jetsink_base::derived_durable;
+use jetsink_operations::dead_letters::durables::CountsByDurable;
+use jetsink_operations::dead_letters::pipelines::KnownPipelines;
+
 use super::text::long;
-use crate::admin::Pipeline;
-use crate::base::derived_durable;
-use crate::operations::dead_letters::durables::CountsByDurable;
-use crate::operations::dead_letters::pipelines::KnownPipelines;
 
 /// Returns the pipeline's name in its directory. For a derived durable without such a name, returns
 /// the stream and the destination. `None` if the user has named the durable.
@@ -39,8 +40,9 @@ pub(super) fn counts_by_title(counts: &CountsByDurable, pipelines: &KnownPipelin
 mod tests {
     use std::path::Path;
 
+    use jetsink_config::{self as config, Environment};
+
     use super::*;
-    use crate::config::{self, Environment};
 
     #[test]
     fn a_derived_name_gives_way_to_the_stream_and_a_known_destination() {

@@ -3,19 +3,19 @@
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use jetsink_base::error::chain;
+use jetsink_config::directory::{PipelineFile, conflict};
+use jetsink_config::{ConfigError, Loaded, Problem};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, warn};
 
-use crate::base::error::chain;
-use crate::config::directory::{PipelineFile, conflict};
-use crate::config::{ConfigError, Loaded, Problem};
-use crate::daemon::exit::Exit;
-use crate::daemon::in_effect::InEffect;
-use crate::daemon::launcher::Launcher;
-use crate::daemon::member::Threads;
-use crate::daemon::reload::{ReloadError, Reloads};
-use crate::daemon::reported_loss;
-use crate::daemon::supervisor::Supervisor;
+use crate::exit::Exit;
+use crate::in_effect::InEffect;
+use crate::launcher::Launcher;
+use crate::member::Threads;
+use crate::reload::{ReloadError, Reloads};
+use crate::reported_loss;
+use crate::supervisor::Supervisor;
 
 /// A pipeline that was started and has not ended yet.
 #[derive(Debug)]

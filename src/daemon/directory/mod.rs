@@ -11,6 +11,10 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use jetsink_admin::{self as admin, Pipelines};
+use jetsink_config::directory::ConfigDirectory;
+use jetsink_pipeline::Backfill;
+use jetsink_telemetry::TerminalView;
 use tokio_util::sync::CancellationToken;
 
 use self::supervisor::Supervisor;
@@ -18,22 +22,18 @@ use super::exit::Exit;
 use super::member::Shared;
 use super::signals::Listener;
 use super::{Preparation, cannot_start, finish, run_on_control_thread, start_logs, start_traces};
-use crate::admin::{self, Pipelines};
-use crate::config::directory::ConfigDirectory;
-use crate::pipeline::Backfill;
-use crate::telemetry::TerminalView;
 
 /// Why a pipeline did not start, or did not stop gracefully.
 #[derive(Debug)]
-pub(crate) struct PipelineFailure {
+pub struct PipelineFailure {
     /// The exit code of a daemon that runs only this pipeline.
-    pub(crate) code: u8,
-    pub(crate) cause: String,
+    pub code: u8,
+    pub cause: String,
 }
 
 /// Runs the pipelines of the directory at `path`, until a signal comes or the last one has ended.
 /// `backfills` is empty, or has a backfill for each pipeline. Also returns the failed pipelines.
-pub(crate) fn run(
+pub fn run(
     path: &Path,
     directory: ConfigDirectory,
     preparation: Preparation,

@@ -8,6 +8,15 @@ use std::sync::Arc;
 use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use jetsink_admin::PipelineDescription;
+use jetsink_base::pipeline_name;
+use jetsink_config::directory::{
+    Checked, ConfigDirectory, PipelineFile, ProcessSettings, refusal, wrong_file,
+};
+use jetsink_config::{ConfigError, Environment};
+use jetsink_nats::OnGone;
+use jetsink_pipeline::Backfill;
+use jetsink_telemetry::{Health, Metrics, Reload};
 use tokio::task::{JoinError, JoinHandle, spawn_blocking};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tokio_util::sync::CancellationToken;
@@ -15,21 +24,12 @@ use tracing::{error, info, warn};
 
 use super::PipelineFailure;
 use super::member::Member;
-use crate::admin::PipelineDescription;
-use crate::base::pipeline_name;
-use crate::config::directory::{
-    Checked, ConfigDirectory, PipelineFile, ProcessSettings, refusal, wrong_file,
-};
-use crate::config::{ConfigError, Environment};
-use crate::daemon::exit::Exit;
-use crate::daemon::launcher::{Launcher, Telemetry};
-use crate::daemon::member::{Shared, Threads};
-use crate::daemon::signals::Listener;
-use crate::daemon::supervisor::{RETRY_INTERVAL, STOP_MARGIN};
-use crate::daemon::{FLUSH_TIMEOUT, describe_pipeline, process, systemd};
-use crate::nats::OnGone;
-use crate::pipeline::Backfill;
-use crate::telemetry::{Health, Metrics, Reload};
+use crate::exit::Exit;
+use crate::launcher::{Launcher, Telemetry};
+use crate::member::{Shared, Threads};
+use crate::signals::Listener;
+use crate::supervisor::{RETRY_INTERVAL, STOP_MARGIN};
+use crate::{FLUSH_TIMEOUT, describe_pipeline, process, systemd};
 
 /// A pipeline that the admin listener reports, whether it runs or has stopped.
 #[derive(Debug)]

@@ -6,15 +6,15 @@ mod threads;
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use jetsink_admin::{PipelineDescription, Pipelines};
+use jetsink_nats::{OwnPulls, PollGroups};
+use jetsink_runner::Turns;
+use jetsink_telemetry::{Health, Metrics, Spans, TerminalView};
 use tokio::sync::watch;
 
 pub(super) use self::threads::Threads;
 use super::launcher::{Launcher, Neighbourhood, Pings, Telemetry};
 use super::systemd;
-use crate::admin::{PipelineDescription, Pipelines};
-use crate::nats::{OwnPulls, PollGroups};
-use crate::runner::Turns;
-use crate::telemetry::{Health, Metrics, Spans, TerminalView};
 
 /// What all pipelines of the process use.
 #[derive(Debug)]

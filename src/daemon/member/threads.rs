@@ -9,11 +9,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use jetsink_base::pipeline_name;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::spawn_blocking;
 
-use crate::base::pipeline_name;
-use crate::daemon::exit::Exit;
+use crate::exit::Exit;
 
 /// How long a pipeline's end waits for its threads. A write can hang in the kernel.
 const JOIN_TIMEOUT: Duration = Duration::from_millis(500);
@@ -22,14 +22,14 @@ const IO_EVENTS_PER_TICK: usize = 64;
 
 /// A runtime that can be dropped within another one.
 #[derive(Debug)]
-pub(in crate::daemon) struct Threads {
+pub(crate) struct Threads {
     handle: Handle,
     /// `None` once it is shut down.
     runtime: Option<Runtime>,
 }
 
 impl Threads {
-    pub(in crate::daemon) fn start(name: &str, workers: usize) -> io::Result<Self> {
+    pub(crate) fn start(name: &str, workers: usize) -> io::Result<Self> {
         let mut builder = Builder::new_multi_thread();
         builder.worker_threads(workers).thread_name(name);
         builder.max_io_events_per_tick(IO_EVENTS_PER_TICK);
@@ -50,7 +50,7 @@ impl Threads {
     }
 
     /// Starts `task` on the threads. The future ends when the task and the threads have.
-    pub(in crate::daemon) fn run(
+    pub(crate) fn run(
         self,
         task: impl Future<Output = Exit> + Send + 'static,
     ) -> BoxFuture<'static, Exit> {

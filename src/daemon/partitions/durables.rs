@@ -7,15 +7,15 @@ use std::time::Duration;
 
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use jetsink_base::error::chain;
+use jetsink_base::pipeline_name;
+use jetsink_config::Settings;
+use jetsink_nats::{ApiError, BindMode, NatsError, Occupancy, OccupancyReader};
+use jetsink_pipeline::create_durable;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
 use super::partition::Partition;
-use crate::base::error::chain;
-use crate::base::pipeline_name;
-use crate::config::Settings;
-use crate::nats::{ApiError, BindMode, NatsError, Occupancy, OccupancyReader};
-use crate::pipeline::create_durable;
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// How many durables are created at once.

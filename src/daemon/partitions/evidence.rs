@@ -8,9 +8,8 @@
 
 use std::time::Duration;
 
+use jetsink_nats::Occupancy;
 use tokio::time::Instant;
-
-use crate::nats::Occupancy;
 
 /// How long a durable is vacant before the first standby steps in. It is also vacant for a moment
 /// between two pulls of an idle daemon.

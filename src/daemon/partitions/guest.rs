@@ -3,15 +3,15 @@
 
 use std::time::Duration;
 
+use jetsink_diagnostics::NotReady;
+use jetsink_nats::{BindMode, Occupancy};
+use jetsink_telemetry::{Holder, Role};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info, warn};
 
 use super::evidence::{Rivalry, Vacancy};
 use super::partition::{End, POLL_INTERVAL, Partition, holder_of};
-use crate::daemon::exit::Exit;
-use crate::diagnostics::NotReady;
-use crate::nats::{BindMode, Occupancy};
-use crate::telemetry::{Holder, Role};
+use crate::exit::Exit;
 
 /// Between two reads of a durable while a decision is near.
 const FAST_POLL_INTERVAL: Duration = Duration::from_millis(250);

@@ -4,16 +4,16 @@
 
 use std::time::Duration;
 
+use jetsink_base::backoff::Backoff;
+use jetsink_base::value::duration;
+use jetsink_diagnostics::NotReady;
+use jetsink_nats::Occupancy;
+use jetsink_telemetry::{Holder, Role};
 use tokio::time::{Instant, sleep};
 use tracing::warn;
 
 use super::partition::{End, POLL_INTERVAL, Partition, holder_of};
-use crate::base::backoff::Backoff;
-use crate::base::value::duration;
-use crate::daemon::exit::Exit;
-use crate::diagnostics::NotReady;
-use crate::nats::Occupancy;
-use crate::telemetry::{Holder, Role};
+use crate::exit::Exit;
 
 /// A sink can pass its probes and still fail every write. The home would then take the partition
 /// from a working guest again and again, so it backs off. Each pause doubles.

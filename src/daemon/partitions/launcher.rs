@@ -5,6 +5,12 @@ use std::sync::Arc;
 
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
+use jetsink_admin::Fleet;
+use jetsink_base::pipeline_name;
+use jetsink_config::Settings;
+use jetsink_nats::{OccupancyReader, apply_context};
+use jetsink_pipeline::{SetupError, check_offline, longest_stop};
+use jetsink_telemetry::{Health, Metrics, MetricsError};
 use tokio::sync::watch;
 use tokio::task::spawn_local;
 use tokio_util::sync::CancellationToken;
@@ -14,18 +20,12 @@ use super::partition::{Common, Partition};
 use super::placement::Placement;
 use super::roster::Roster;
 use super::{durables, fleet_of, guest, home};
-use crate::admin::Fleet;
-use crate::base::pipeline_name;
-use crate::config::Settings;
-use crate::daemon::exit::Exit;
-use crate::daemon::launcher::Telemetry;
-use crate::daemon::member::Shared;
-use crate::daemon::reload::ReloadError;
-use crate::daemon::workload::Launch;
-use crate::daemon::{describe_pipeline, process};
-use crate::nats::{OccupancyReader, apply_context};
-use crate::pipeline::{SetupError, check_offline, longest_stop};
-use crate::telemetry::{Health, Metrics, MetricsError};
+use crate::exit::Exit;
+use crate::launcher::Telemetry;
+use crate::member::Shared;
+use crate::reload::ReloadError;
+use crate::workload::Launch;
+use crate::{describe_pipeline, process};
 
 /// More threads would not help a pipeline, and a daemon can come to run all partitions.
 const MAX_WORKERS: usize = 2;

@@ -29,6 +29,9 @@ mod roster;
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use jetsink_admin::{self as admin, Fleet, Pipelines};
+use jetsink_config::{Loaded, Settings};
+use jetsink_telemetry::TerminalView;
 use tokio::sync::watch;
 use tokio::task::LocalSet;
 use tokio_util::sync::CancellationToken;
@@ -44,9 +47,6 @@ use super::{
     ConfigSource, Preparation, cannot_start, describe_pipeline, finish, run_on_control_thread,
     start_logs, start_traces, supervise_file,
 };
-use crate::admin::{self, Fleet, Pipelines};
-use crate::config::{Loaded, Settings};
-use crate::telemetry::TerminalView;
 
 /// Runs this daemon's share of the partitions, until a signal comes or one of its own fails.
 pub(super) fn run(

@@ -3,23 +3,23 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::error::chain;
+use jetsink_config::Settings;
+use jetsink_diagnostics::{Detail, NotReady};
+use jetsink_nats::{ConsumerSettings, NatsError, Occupancy, OccupancyReader, OwnPulls};
+use jetsink_telemetry::{Assignment, Holder, Role};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tracing::error;
 
 use super::placement::Placement;
 use super::roster::Roster;
-use crate::base::error::chain;
-use crate::config::Settings;
-use crate::daemon::exit::Exit;
-use crate::daemon::launcher::{Launcher, Telemetry};
-use crate::daemon::member::{Shared, Threads};
-use crate::daemon::supervisor::STOP_MARGIN;
-use crate::daemon::systemd;
-use crate::daemon::workload::Workload as _;
-use crate::diagnostics::{Detail, NotReady};
-use crate::nats::{ConsumerSettings, NatsError, Occupancy, OccupancyReader, OwnPulls};
-use crate::telemetry::{Assignment, Holder, Role};
+use crate::exit::Exit;
+use crate::launcher::{Launcher, Telemetry};
+use crate::member::{Shared, Threads};
+use crate::supervisor::STOP_MARGIN;
+use crate::systemd;
+use crate::workload::Workload as _;
 
 /// Between two reads of a durable while nothing is about to change.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,7 +1,7 @@
 //! Which daemon owns each partition (its *home*), and the order in which the others take it over. A
 //! *spare* is a daemon that owns no partition. Pure.
 
-use crate::config::Settings;
+use jetsink_config::Settings;
 
 /// Spares beyond this number share the last rank, so that a high number does not delay them.
 const SPARE_RANKS: u32 = 3;
@@ -11,7 +11,7 @@ const SPARE_RANKS: u32 = 3;
 #[error(
     "consumer.partitions needs the number of this daemon, and its name does not end with one; set JETSINK_INSTANCE to a name such as jetsink-0"
 )]
-pub(in crate::daemon) struct NoNumber;
+pub(crate) struct NoNumber;
 
 /// This daemon among those that share the partitions.
 #[derive(Clone, Copy, Debug)]

@@ -3,19 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 
+use jetsink_base::pipeline_name;
+use jetsink_config::Settings;
+use jetsink_pipeline::{Pipeline, check_offline};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::partition::name_of;
 use super::placement::Placement;
-use crate::base::pipeline_name;
-use crate::config::Settings;
-use crate::daemon::exit::Exit;
-use crate::daemon::launcher::Launcher;
-use crate::daemon::reload::ReloadError;
-use crate::daemon::workload::{Launch as _, Workload};
-use crate::pipeline::{Pipeline, check_offline};
+use crate::exit::Exit;
+use crate::launcher::Launcher;
+use crate::reload::ReloadError;
+use crate::workload::{Launch as _, Workload};
 
 pub(super) struct Roster {
     /// Locked during a swap, so that no pipeline starts with the old settings and misses the new.

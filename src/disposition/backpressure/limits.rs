@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::rate_test::{LOW_RATE, LimitChange, RateTest};
-use crate::disposition::RetryClass;
+use crate::RetryClass;
 
 /// The lowest adapted rate, in requests per second. A slower destination has to send `Retry-After`,
 /// or rely on the backoff of the failed messages.
@@ -62,13 +62,13 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// The destination's responses to the requests of one call.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Feedback {
-    pub(crate) accepted: usize,
-    pub(crate) throttled: usize,
+pub struct Feedback {
+    pub accepted: usize,
+    pub throttled: usize,
     /// The pause that the destination asked for.
-    pub(crate) retry_after: Option<Duration>,
+    pub retry_after: Option<Duration>,
     /// The call was one request with several messages, any of which can have caused the response.
-    pub(crate) is_batch: bool,
+    pub is_batch: bool,
 }
 
 /// Whether a call can begin.

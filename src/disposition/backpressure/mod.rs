@@ -16,55 +16,54 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-pub(crate) use limits::Feedback;
-pub(crate) use pacer::{Pacer, Permit};
-pub(crate) use shares::{CallRoute, DeferReason};
+pub use limits::Feedback;
+pub use pacer::{Pacer, Permit};
+pub use shares::{CallRoute, DeferReason};
 
 use super::{Destination, RetryClass};
 
 /// The conditions under which a sink sends the requests of one write.
 #[derive(Debug)]
-pub(crate) struct Pacing {
-    pub(crate) pacer: Arc<Pacer>,
+pub struct Pacing {
+    pub pacer: Arc<Pacer>,
     /// The deadline of each request.
-    pub(crate) request_timeout: Duration,
+    pub request_timeout: Duration,
     /// The time after which the write begins no more requests, and reports the rest as deferred. So
     /// the messages of a slow destination are acknowledged as they are stored. `None`: the caller
     /// cannot continue a write.
-    pub(crate) slice: Option<Duration>,
-    pub(crate) isolation: Isolation,
+    pub slice: Option<Duration>,
+    pub isolation: Isolation,
     /// Set by [`Self::use_request_deadlines`].
     has_request_deadlines: AtomicBool,
 }
 
 /// The facts and permissions with which a write keeps failing messages from delaying the others.
 #[derive(Debug, Default)]
-pub(crate) struct Isolation {
+pub struct Isolation {
     /// The retry class of each record of the batch. Empty if all records are new.
-    pub(crate) retry_classes: Vec<RetryClass>,
+    pub retry_classes: Vec<RetryClass>,
     /// Destinations that store nothing. Their responses say nothing about the rate of the sink.
-    pub(crate) failing: Option<Arc<BTreeSet<Destination>>>,
+    pub failing: Option<Arc<BTreeSet<Destination>>>,
     /// A request can be held back while later ones are sent.
-    pub(crate) may_hold_back: bool,
+    pub may_hold_back: bool,
     /// The write can end while slow requests are still in flight.
-    pub(crate) may_leave_requests: bool,
+    pub may_leave_requests: bool,
     /// The write can also end while a whole batch for one destination is in flight. The caller then
     /// keeps the order by holding back that destination's later batches.
-    pub(crate) may_leave_batches: bool,
+    pub may_leave_batches: bool,
     /// The caller keeps the order of each key. So no request is sent while an earlier message of the
     /// write for its destination is not stored.
-    pub(crate) keeps_key_order: bool,
+    pub keeps_key_order: bool,
 }
 
 impl Pacing {
     /// Creates the pacing for a write that does not share its limits with other writes.
-    #[cfg(feature = "testing")]
-    pub(crate) fn standalone(request_timeout: Duration) -> Self {
+    pub fn standalone(request_timeout: Duration) -> Self {
         let pacer = Arc::new(Pacer::new(None));
         Self::new(pacer, request_timeout, None, Isolation::default())
     }
 
-    pub(crate) const fn new(
+    pub const fn new(
         pacer: Arc<Pacer>,
         request_timeout: Duration,
         slice: Option<Duration>,
@@ -81,13 +80,13 @@ impl Pacing {
 
     /// Declares that the sink gives each request its own deadline, so the write as a whole needs
     /// none.
-    pub(crate) fn use_request_deadlines(&self) {
+    pub fn use_request_deadlines(&self) {
         self.has_request_deadlines.store(true, Ordering::Relaxed);
     }
 
     /// Waits for `deadline`, and returns the text of the timeout error. Never returns if the sink
     /// gives each request its own deadline.
-    pub(crate) async fn write_deadline(&self, deadline: Duration) -> String {
+    pub async fn write_deadline(&self, deadline: Duration) -> String {
         tokio::time::sleep(deadline).await;
         if self.has_request_deadlines.load(Ordering::Relaxed) {
             std::future::pending::<()>().await;

@@ -23,7 +23,7 @@ const SLOT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The rate and concurrency limiter that all writes of one sink share.
 #[derive(Debug)]
-pub(crate) struct Pacer {
+pub struct Pacer {
     shares: Mutex<CapacityShares>,
     /// The queue of waiting calls. This mutex is fair, so calls begin in their order of arrival.
     queue: tokio::sync::Mutex<()>,
@@ -37,14 +37,14 @@ pub(crate) struct Pacer {
 
 /// The right to make one call to the destination. Dropping it ends the call.
 #[derive(Debug)]
-pub(crate) struct Permit {
+pub struct Permit {
     pacer: Arc<Pacer>,
     ticket: CallTicket,
 }
 
 impl Pacer {
     /// Creates a pacer. `ceiling` is the configured maximum of requests per second.
-    pub(crate) fn new(ceiling: Option<f64>) -> Self {
+    pub fn new(ceiling: Option<f64>) -> Self {
         let now = Instant::now();
         Self {
             shares: Mutex::new(CapacityShares::new(ceiling, now)),
@@ -57,16 +57,16 @@ impl Pacer {
     }
 
     /// Lets no further call begin. The calls in flight go on.
-    pub(crate) fn close(&self) {
+    pub fn close(&self) {
         self.closed.cancel();
     }
 
-    pub(crate) fn is_closed(&self) -> bool {
+    pub fn is_closed(&self) -> bool {
         self.closed.is_cancelled()
     }
 
     /// Waits for `ready`. Returns `None` if the pacer is closed before or meanwhile.
-    pub(crate) async fn while_open<T>(&self, ready: impl Future<Output = T>) -> Option<T> {
+    pub async fn while_open<T>(&self, ready: impl Future<Output = T>) -> Option<T> {
         let ready = self.closed.run_until_cancelled(ready).await;
         ready.filter(|_| !self.is_closed())
     }
@@ -76,7 +76,7 @@ impl Pacer {
     ///
     /// # Errors
     /// The call would have to wait long for its share, and its batch with it.
-    pub(crate) async fn acquire(
+    pub async fn acquire(
         self: &Arc<Self>,
         route: CallRoute,
         wanted: usize,
@@ -133,45 +133,45 @@ impl Pacer {
     }
 
     /// Returns when the present pause of the whole sink ends, or `None` if the sink is not paused.
-    pub(crate) fn paused_until(&self) -> Option<Instant> {
+    pub fn paused_until(&self) -> Option<Instant> {
         Some(self.shares.lock().sink.paused_until()).filter(|until| *until > Instant::now())
     }
 
     /// Returns the limit of the whole sink in requests per second, if there is a limit.
-    pub(crate) fn rate(&self) -> Option<f64> {
+    pub fn rate(&self) -> Option<f64> {
         self.shares.lock().sink.rate()
     }
 
     /// The rate limit, rounded up for a metric; 0 without a limit.
-    pub(crate) fn rounded_rate(&self) -> usize {
+    pub fn rounded_rate(&self) -> usize {
         self.rate().map_or(0, |rate| to_count(rate.ceil()))
     }
 
     /// Whether all destinations throttle, so that none of them is at fault.
-    pub(crate) fn all_destinations_throttle(&self) -> bool {
+    pub fn all_destinations_throttle(&self) -> bool {
         self.shares.lock().all_destinations_throttle(Instant::now())
     }
 
     /// Notes that the destination has accepted a request.
-    pub(crate) fn note_progress(&self) {
+    pub fn note_progress(&self) {
         *self.last_accepted.lock() = Instant::now();
     }
 
     /// When the destination last accepted a request. A long write is healthy while this time
     /// advances.
-    pub(crate) fn last_progress(&self) -> Instant {
+    pub fn last_progress(&self) -> Instant {
         *self.last_accepted.lock()
     }
 }
 
 impl Permit {
     /// How many requests the call may send.
-    pub(crate) const fn requests(&self) -> usize {
+    pub const fn requests(&self) -> usize {
         self.ticket.requests
     }
 
     /// Ends a call that the destination has responded to, and adapts the limits.
-    pub(crate) fn finish(self, feedback: Feedback) {
+    pub fn finish(self, feedback: Feedback) {
         if feedback.accepted > 0 {
             self.pacer.note_progress();
         }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::limits::{Feedback, to_count};
-use crate::disposition::RetryClass;
+use crate::RetryClass;
 
 /// Requests per second below which a test is worth its burst of requests.
 pub(super) const LOW_RATE: f64 = 8.0;

@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::limits::{CallAdmission, Feedback, RequestLimits};
-use crate::disposition::{Destination, RetryClass};
+use crate::{Destination, RetryClass};
 
 /// Retries get one in this many slots, and persistent failures the same share of a limited rate.
 const RETRY_SHARE: u8 = 4;
@@ -46,20 +46,20 @@ const MAX_DESTINATIONS: usize = 4096;
 
 /// The facts about a call that decide which shares it uses.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct CallRoute {
+pub struct CallRoute {
     /// The destination of the call, or the default if only the limits of the whole sink apply.
-    pub(crate) destination: Destination,
-    pub(crate) retry_class: RetryClass,
+    pub destination: Destination,
+    pub retry_class: RetryClass,
     /// The call is one of many small requests, so it competes with others for slots.
-    pub(crate) shares_slots: bool,
+    pub shares_slots: bool,
     /// A call that cannot begin by this time because of its share is held back, so that its batch
     /// goes on. `None`: it is never held back.
-    pub(crate) latest_start: Option<Instant>,
+    pub latest_start: Option<Instant>,
 }
 
 /// Why a call is held back. Its messages have not failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum DeferReason {
+pub enum DeferReason {
     /// Its share of the rate or of the slots is used up for about this time.
     Share(Duration),
     /// Its destination has asked for a pause, of which this time is left.
@@ -124,7 +124,7 @@ struct StartSchedule {
 
 impl DeferReason {
     /// When to try the call's messages again.
-    pub(crate) fn delay(self) -> Duration {
+    pub fn delay(self) -> Duration {
         match self {
             Self::Share(delay) => delay,
             Self::Paused(remaining) => remaining.min(PAUSE_POLL_INTERVAL),

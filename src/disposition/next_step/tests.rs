@@ -1,7 +1,8 @@
+use jetsink_base::reason::ReasonCode;
+
 use super::*;
-use crate::base::reason::ReasonCode;
-use crate::disposition::ParentWait;
-use crate::disposition::evidence::Evidence;
+use crate::ParentWait;
+use crate::evidence::Evidence;
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -11,12 +11,12 @@ use super::{StreamConfig, limit};
 #[serde(default)]
 #[allow(missing_docs, reason = "the names are the server's")]
 pub struct AccountInfo {
-    pub memory: u64,
-    pub storage: u64,
+    pub(crate) memory: u64,
+    pub(crate) storage: u64,
     /// The sum of the `max_bytes` of its streams on disk.
     pub reserved_storage: u64,
-    pub streams: u64,
-    pub consumers: u64,
+    pub(crate) streams: u64,
+    pub(crate) consumers: u64,
     pub limits: AccountLimits,
     pub tiers: BTreeMap<String, Self>,
 }
@@ -26,9 +26,9 @@ pub struct AccountInfo {
 #[serde(default)]
 #[allow(missing_docs, reason = "the names are the server's")]
 pub struct AccountLimits {
-    pub max_memory: i64,
-    pub max_storage: i64,
-    pub max_streams: i64,
+    pub(crate) max_memory: i64,
+    pub(crate) max_storage: i64,
+    pub(crate) max_streams: i64,
     pub max_consumers: i64,
 }
 
@@ -36,7 +36,7 @@ impl AccountInfo {
     /// For each limit: its name, its value if there is one, how much is used, and what happens when it is reached. `tier`: its name,
     /// if this is one.
     #[must_use]
-    pub fn fills(&self, tier: &str) -> [(&'static str, Option<u64>, u64, &'static str); 4] {
+    pub(crate) fn fills(&self, tier: &str) -> [(&'static str, Option<u64>, u64, &'static str); 4] {
         let (limits, refused) = (
             &self.limits,
             "publishes are refused, including dead letters",

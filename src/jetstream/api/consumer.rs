@@ -1,19 +1,18 @@
 //! A consumer: its configuration and its position.
 
-use std::time::Duration;
-
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use jetsink_base::clock::Timestamp;
+use jetsink_base::subject::SubjectPattern;
 use roaring::RoaringTreemap;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Number, Value};
 
 use super::stream::ClusterInfo;
-use crate::base::clock::Timestamp;
-use crate::base::subject::SubjectPattern;
 
 /// What the server takes when a request does not set it (docs/internals/architecture.md#requests).
 const DEFAULT_ACK_WAIT_NANOS: u64 = 30_000_000_000;
@@ -144,23 +143,23 @@ impl ConsumerInfo {
 
     /// Whether the consumer has certainly settled a message. Its ack floor stays at 0 while its first
     /// message is unsettled.
-    pub(crate) const fn has_settled(&self) -> bool {
+    pub const fn has_settled(&self) -> bool {
         self.ack_floor.consumer_seq > 0
             || (self.num_redelivered == 0 && self.delivered.consumer_seq > self.num_ack_pending)
     }
 
     /// Whether nothing was ever delivered, not even before `--load-again` replaced the durable.
-    pub(crate) fn is_unused(&self) -> bool {
+    pub fn is_unused(&self) -> bool {
         self.delivered.consumer_seq == 0 && self.load_end().is_none()
     }
 
     /// The stream sequence that the durable had reached before `--load-again` moved it back.
-    pub(crate) fn load_end(&self) -> Option<u64> {
+    pub fn load_end(&self) -> Option<u64> {
         self.config.metadata.get(LOAD_END_KEY)?.parse().ok()
     }
 
     /// The highest stream sequence that the durable has reached, also before it was moved back.
-    pub(crate) fn furthest(&self) -> u64 {
+    pub fn furthest(&self) -> u64 {
         self.delivered.stream_seq.max(self.load_end().unwrap_or(0))
     }
 
@@ -176,39 +175,38 @@ impl ConsumerInfo {
 }
 
 /// The description of a durable that a pipeline has created. A watcher recognizes it by this text.
-pub(crate) const PIPELINE_DESCRIPTION: &str = "Read by a pipeline of jetsink";
+pub const PIPELINE_DESCRIPTION: &str = "Read by a pipeline of jetsink";
 /// The description that `dlq init` gives to the advisory durable of a pipeline with a sink.
-pub(crate) const ADVISORIES_DESCRIPTION: &str =
-    "Messages that the server gave up on, read by jetsink";
+pub const ADVISORIES_DESCRIPTION: &str = "Messages that the server gave up on, read by jetsink";
 /// The entry of a durable's metadata that has the record of its pipeline.
-pub(crate) const RECORD_KEY: &str = "jetsink.pipeline";
+pub const RECORD_KEY: &str = "jetsink.pipeline";
 /// The entry that has the stream sequence up to which a backfill has reported lost messages.
-pub(crate) const REPORTED_LOSS_KEY: &str = "jetsink.reported_loss";
+pub const REPORTED_LOSS_KEY: &str = "jetsink.reported_loss";
 /// The entry that has the delivery counts at the last clean stop.
-pub(crate) const STOP_NOTE_KEY: &str = "jetsink.clean_stop";
+pub const STOP_NOTE_KEY: &str = "jetsink.clean_stop";
 /// The entry of a durable that has replaced a deleted one, with the [`DurableStart`] of the first.
-pub(crate) const FIRST_START_KEY: &str = "jetsink.first_start";
+pub const FIRST_START_KEY: &str = "jetsink.first_start";
 /// The entry of a durable that `--load-again` has moved back, with the stream sequence that it had reached.
-pub(crate) const LOAD_END_KEY: &str = "jetsink.load_end";
+pub const LOAD_END_KEY: &str = "jetsink.load_end";
 /// The entry that has the sequences which a load skips, because a redrive has replaced their messages: a
 /// Roaring bitmap in base64.
-pub(crate) const REPLACED_KEY: &str = "jetsink.replaced";
+pub const REPLACED_KEY: &str = "jetsink.replaced";
 /// The name of the consumer with which a redrive locks a dead-letter stream. It reads nothing.
-pub(crate) const REDRIVE_LOCK: &str = "jetsink_redrive_lock";
+pub const REDRIVE_LOCK: &str = "jetsink_redrive_lock";
 /// The ack wait of the advisory durable. jetsink sends in-progress every third of it.
-pub(crate) const ADVISORIES_ACK_WAIT: Duration = Duration::from_secs(30);
+pub const ADVISORIES_ACK_WAIT: Duration = Duration::from_secs(30);
 
 /// Where a durable starts, with the server's names. Durables store it as JSON, so its fields must
 /// not change.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
-pub(crate) struct DurableStart {
-    pub(crate) deliver_policy: String,
-    pub(crate) opt_start_seq: Option<u64>,
-    pub(crate) opt_start_time: Option<String>,
+pub struct DurableStart {
+    pub deliver_policy: String,
+    pub opt_start_seq: Option<u64>,
+    pub opt_start_time: Option<String>,
 }
 
 impl DurableStart {
-    pub(crate) fn at_sequence(sequence: u64) -> Self {
+    pub fn at_sequence(sequence: u64) -> Self {
         Self {
             deliver_policy: "by_start_sequence".to_owned(),
             opt_start_seq: Some(sequence),
@@ -216,7 +214,7 @@ impl DurableStart {
         }
     }
 
-    pub(crate) fn at_time(time: Timestamp) -> Self {
+    pub fn at_time(time: Timestamp) -> Self {
         Self {
             deliver_policy: "by_start_time".to_owned(),
             opt_start_seq: None,
@@ -226,7 +224,7 @@ impl DurableStart {
 }
 
 impl ConsumerConfig {
-    pub(crate) fn start(&self) -> DurableStart {
+    pub fn start(&self) -> DurableStart {
         DurableStart {
             deliver_policy: self.deliver_policy.clone(),
             opt_start_seq: self.opt_start_seq,
@@ -236,7 +234,7 @@ impl ConsumerConfig {
 
     /// The start that the user has chosen. It differs from [`start`](Self::start) if the durable
     /// continues a deleted one, or was loaded again.
-    pub(crate) fn first_start(&self) -> DurableStart {
+    pub fn first_start(&self) -> DurableStart {
         let entry = self.metadata.get(FIRST_START_KEY);
         entry
             .and_then(|json| serde_json::from_str(json).ok())
@@ -244,7 +242,7 @@ impl ConsumerConfig {
     }
 
     /// The sequences of [`REPLACED_KEY`].
-    pub(crate) fn replaced_sequences(&self) -> RoaringTreemap {
+    pub fn replaced_sequences(&self) -> RoaringTreemap {
         let decode = |text: &String| {
             let bytes = STANDARD.decode(text).ok()?;
             RoaringTreemap::deserialize_from(bytes.as_slice()).ok()
@@ -255,18 +253,18 @@ impl ConsumerConfig {
 
     /// Whether a pipeline has created the durable. Its record shows that even after the description was
     /// edited.
-    pub(crate) fn is_of_pipeline(&self) -> bool {
+    pub fn is_of_pipeline(&self) -> bool {
         self.description.starts_with(PIPELINE_DESCRIPTION) || self.metadata.contains_key(RECORD_KEY)
     }
 
     /// Whether it is the reader of advisories of a pipeline with a sink.
-    pub(crate) fn reads_advisories_of_pipeline(&self) -> bool {
+    pub fn reads_advisories_of_pipeline(&self) -> bool {
         self.description.starts_with(ADVISORIES_DESCRIPTION)
     }
 
     /// How long after a crash jetsink can publish a dead letter again. A watcher does so when the
     /// advisory is redelivered, whatever the ack wait of the application is.
-    pub(crate) fn letter_repeats_after(&self, is_watched: bool) -> Duration {
+    pub fn letter_repeats_after(&self, is_watched: bool) -> Duration {
         if is_watched {
             ADVISORIES_ACK_WAIT
         } else {

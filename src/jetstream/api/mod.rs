@@ -10,16 +10,15 @@ mod stream;
 mod transform;
 
 pub use account::AccountInfo;
-pub(crate) use consumer::{
+pub use consumer::{
     ADVISORIES_ACK_WAIT, ADVISORIES_DESCRIPTION, DurableStart, FIRST_START_KEY, LOAD_END_KEY,
     PIPELINE_DESCRIPTION, RECORD_KEY, REDRIVE_LOCK, REPLACED_KEY, REPORTED_LOSS_KEY, STOP_NOTE_KEY,
 };
 pub use consumer::{ConsumerConfig, ConsumerInfo, SequenceInfo, WholeConsumer};
 pub use response::{ConsumerList, Failure, PubAck, StreamNames, StreamSnapshot};
-#[cfg(test)]
-pub(crate) use stream::PeerInfo;
+pub use stream::PeerInfo;
 pub use stream::{ClusterInfo, StreamConfig, StreamInfo, StreamSource, StreamState};
-pub(crate) use transform::SubjectTransform;
+pub use transform::SubjectTransform;
 
 /// The prefix of the account's own API. Domains and imported APIs have other prefixes.
 pub const OWN_API: &str = "$JS.API";

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use jetsink_message::envelope::bucket_of;
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::{limit, nanoseconds};
-use crate::message::envelope::bucket_of;
 
 /// The clocks of the servers in a cluster are assumed to differ by less than this, in nanoseconds.
 const CLOCK_SKEW: i64 = 500_000_000;
@@ -96,7 +96,7 @@ pub struct StreamConfig {
 #[allow(missing_docs, reason = "the names are the server's")]
 pub struct ConsumerLimits {
     pub inactive_threshold: u64,
-    pub max_ack_pending: i64,
+    pub(crate) max_ack_pending: i64,
 }
 
 /// A stream that another one takes messages from.
@@ -133,7 +133,7 @@ pub struct StreamState {
 
 impl StreamInfo {
     /// How long ago the first message was stored, in nanoseconds.
-    pub(crate) fn age(&self) -> Option<u64> {
+    pub fn age(&self) -> Option<u64> {
         let is_known = self.state.messages > 0 && !self.ts.is_empty();
         let age = nanoseconds(&self.ts).saturating_sub(nanoseconds(&self.state.first_ts));
         is_known.then(|| u64::try_from(age).unwrap_or(0))
@@ -146,14 +146,14 @@ impl StreamInfo {
     }
 
     /// When the stream received its first message. The messages of a mirror have the times of their origin.
-    pub(crate) fn first_received_at(&self) -> Option<i64> {
+    pub fn first_received_at(&self) -> Option<i64> {
         (self.state.messages > 0 && self.config.mirror.is_none())
             .then(|| nanoseconds(&self.state.first_ts))
     }
 
     /// The earliest time at which it is known to have existed. After a restart, an edit and another restart some servers state a
     /// later `created`. The first message then shows that the stream is older. A mirror has the times of another stream.
-    pub(crate) fn exists_since(&self) -> i64 {
+    pub fn exists_since(&self) -> i64 {
         let created = self.created_at();
         // A time of 0 could not be parsed.
         let is_older = |first: &i64| (1..created.saturating_sub(CLOCK_SKEW)).contains(first);
@@ -161,7 +161,7 @@ impl StreamInfo {
     }
 
     /// Whether this is the stream that had this `created` earlier, and not a new one of the same name.
-    pub(crate) fn is_same_as(&self, created: i64) -> bool {
+    pub fn is_same_as(&self, created: i64) -> bool {
         let now = self.created_at();
         now == created || (created < now && self.exists_since() < now)
     }
@@ -204,27 +204,27 @@ impl StreamInfo {
 
 impl StreamConfig {
     /// Whether a limit of count or size removes the oldest messages.
-    pub(crate) fn evicts_when_full(&self) -> bool {
+    pub fn evicts_when_full(&self) -> bool {
         self.discard != "new" && (self.max_msgs > 0 || self.max_bytes > 0)
     }
 
     /// Whether a new message can remove an older message of its subject.
-    pub(crate) const fn evicts_per_subject(&self) -> bool {
+    pub const fn evicts_per_subject(&self) -> bool {
         self.max_msgs_per_subject > 0 && !self.discard_new_per_subject
     }
 
     /// Whether a new message can remove an older one, by any limit.
-    pub(crate) fn evicts(&self) -> bool {
+    pub fn evicts(&self) -> bool {
         self.evicts_when_full() || self.evicts_per_subject()
     }
 
     /// Whether it is meant to keep only the last values of each key.
-    pub(crate) fn keeps_last_values(&self) -> bool {
+    pub fn keeps_last_values(&self) -> bool {
         self.max_msgs_per_subject == 1 || bucket_of(&self.name).is_some()
     }
 
     /// Whether it keeps last values, and no limit removes a value unless its key has a newer one.
-    pub(crate) fn only_overwrites(&self) -> bool {
+    pub fn only_overwrites(&self) -> bool {
         let expires = self.max_age > 0 || self.allow_msg_ttl;
         self.keeps_last_values()
             && self.evicts_per_subject()
@@ -238,14 +238,14 @@ impl StreamConfig {
         self.retention == "limits"
     }
 
-    pub(crate) fn deletes_settled_from_disk(&self) -> bool {
+    pub fn deletes_settled_from_disk(&self) -> bool {
         !self.keeps_what_is_settled() && self.storage != "memory"
     }
 
     /// Whether a command may add a consumer for a while. A work queue refuses a further consumer,
     /// and on an interest stream it changes which messages are kept. With `max_consumers`, a daemon
     /// could then not create its durable.
-    pub(crate) fn tolerates_temporary_consumers(&self) -> bool {
+    pub fn tolerates_temporary_consumers(&self) -> bool {
         self.keeps_what_is_settled() && limit(self.max_consumers).is_none()
     }
 
@@ -256,7 +256,7 @@ impl StreamConfig {
     }
 
     /// Whether it removes messages from its middle by design.
-    pub(crate) fn makes_gaps(&self) -> bool {
+    pub fn makes_gaps(&self) -> bool {
         let replaces_messages =
             limit(self.max_msgs_per_subject).is_some() && !self.discard_new_per_subject;
         replaces_messages || self.allow_rollup_hdrs || self.allow_msg_ttl

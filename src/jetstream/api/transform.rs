@@ -6,9 +6,9 @@ use super::stream::StreamConfig;
 
 /// One mapping of subjects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct SubjectTransform<'a> {
-    pub(crate) source: &'a str,
-    pub(crate) destination: &'a str,
+pub struct SubjectTransform<'a> {
+    pub source: &'a str,
+    pub destination: &'a str,
 }
 
 impl<'a> SubjectTransform<'a> {
@@ -32,14 +32,14 @@ impl<'a> SubjectTransform<'a> {
     }
 
     /// The start of a subject, with its dot, if the transform does nothing but remove it.
-    pub(crate) fn removed_prefix(self) -> Option<&'a str> {
+    pub fn removed_prefix(self) -> Option<&'a str> {
         self.source
             .strip_suffix('>')
             .filter(|_| self.destination == ">")
     }
 
     /// Whether it only puts a partition before the subject.
-    pub(crate) fn only_adds_partition(self) -> bool {
+    pub fn only_adds_partition(self) -> bool {
         let mut new_tokens = self.destination.split('.').skip(1);
         let mut wildcards = 0;
         let is_kept = |old: &str| {
@@ -69,12 +69,12 @@ fn arguments_of(function: &str, token: &str) -> Option<String> {
 
 impl StreamConfig {
     /// The transform that every message passes.
-    pub(crate) fn own_transform(&self) -> Option<SubjectTransform<'_>> {
+    pub fn own_transform(&self) -> Option<SubjectTransform<'_>> {
         self.subject_transform.as_ref().map(SubjectTransform::of)
     }
 
     /// Its transforms, with those for the streams that feed it.
-    pub(crate) fn transforms(&self) -> Vec<SubjectTransform<'_>> {
+    pub fn transforms(&self) -> Vec<SubjectTransform<'_>> {
         let feeds = self.mirror.iter().chain(&self.sources);
         let of_feeds = feeds.flat_map(|feed| &feed.subject_transforms);
         let all = self.subject_transform.iter().chain(of_feeds);
@@ -82,7 +82,7 @@ impl StreamConfig {
     }
 
     /// The number of partitions, if a transform makes any.
-    pub(crate) fn partitions(&self) -> Option<u32> {
+    pub fn partitions(&self) -> Option<u32> {
         let transforms = self.transforms().into_iter();
         transforms.filter_map(SubjectTransform::partitions).max()
     }

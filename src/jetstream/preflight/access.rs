@@ -1,8 +1,9 @@
 //! What a permission lets a user do, and the subject that this takes.
 
+use jetsink_base::closed_set;
+
 use super::plan::Plan;
-use crate::base::closed_set::closed_set;
-use crate::jetstream::api::REDRIVE_LOCK;
+use crate::api::REDRIVE_LOCK;
 
 /// What a permission is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,7 +104,7 @@ impl Access {
 impl Resource {
     /// The names of its stream and its consumer, as far as it has them. `None` if the configuration
     /// has no such resource.
-    pub(crate) fn names(self, plan: &Plan) -> Option<Vec<&str>> {
+    pub fn names(self, plan: &Plan) -> Option<Vec<&str>> {
         let letters = plan.dead_letters.as_ref();
         // `*` stands there where the file does not name the stream.
         let letter_stream = letters.map(|letters| letters.stream.as_deref().unwrap_or("*"));

@@ -1,9 +1,10 @@
 //! The account: whether it has JetStream, and how full its limits are.
 
+use jetsink_diagnostics::{Code, Finding};
+
 use super::facts::{Facts, FetchResult, NEARLY_FULL_PERCENT, NoJetStream, percent};
 use super::plan::Plan;
-use crate::diagnostics::{Code, Finding};
-use crate::jetstream::api::AccountInfo;
+use crate::api::AccountInfo;
 
 /// What to do when JetStream is off.
 pub const NO_JETSTREAM_REMEDY: &str =

@@ -1,10 +1,11 @@
 //! What `consumer.ack_policy = "all"` needs of the server, the stream and the durable
 //! (docs/guides/consumers.md#less-work-for-the-server).
 
+use jetsink_diagnostics::{Code, Finding};
+
 use super::facts::Facts;
 use super::plan::Plan;
-use crate::diagnostics::{Code, Finding};
-use crate::jetstream::api::{ConsumerConfig, OWN_API, StreamConfig, version};
+use crate::api::{ConsumerConfig, OWN_API, StreamConfig, version};
 
 pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
     if plan.resets && plan.api != OWN_API {

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use jetsink_base::subject::without_partition;
+use jetsink_diagnostics::{Code, Finding};
+
 use super::creation::{IMPOSED_REMEDY, vanished_durable, waiting_work_queue};
 use super::facts::{Facts, FetchResult, Outcome};
 use super::plan::{DestinationHistory, Plan, overlaps, time};
 use super::versions::may_drop_large_redeliveries;
-use crate::base::subject::without_partition;
-use crate::diagnostics::{Code, Finding};
-use crate::jetstream::api::{ConsumerConfig, ConsumerInfo, StreamInfo, limit};
+use crate::api::{ConsumerConfig, ConsumerInfo, StreamInfo, limit};
 
 /// The ack wait should be longer than this, so that a lost connection can return before the server delivers everything again.
 const SHORT_ACK_WAIT: Duration = Duration::from_secs(1);

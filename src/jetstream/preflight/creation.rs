@@ -1,10 +1,11 @@
 //! Whether the server will refuse the durable that the daemon creates or changes at its start.
 
+use jetsink_base::text::counted;
+use jetsink_diagnostics::{Code, Finding};
+
 use super::facts::{Facts, FetchResult};
 use super::plan::{Plan, time};
-use crate::base::text::counted;
-use crate::diagnostics::{Code, Finding};
-use crate::jetstream::api::{StreamInfo, limit};
+use crate::api::{StreamInfo, limit};
 
 pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
     if let Some(why) = &facts.cannot_make {
@@ -28,7 +29,7 @@ pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
 }
 
 /// The finding for a durable whose dry run the server has refused.
-pub(crate) fn refused_dry_run(durable: &str, why: &str) -> Finding {
+pub fn refused_dry_run(durable: &str, why: &str) -> Finding {
     let seen = format!("the server refuses durable {durable}: {why}");
     Finding::refusal(
         Code::DurableRefused,
@@ -133,7 +134,7 @@ pub fn vanished_durable(stream: &str, durable: &str) -> Finding {
 }
 
 /// The finding for a missing durable without `consumer.mode`, if the stream is a work queue that holds messages.
-pub(crate) fn waiting_work_queue(stream: &StreamInfo, durable: &str) -> Option<Finding> {
+pub fn waiting_work_queue(stream: &StreamInfo, durable: &str) -> Option<Finding> {
     let StreamInfo { config, state, .. } = stream;
     (config.retention == "workqueue" && state.messages > 0).then(|| {
         let (name, messages) = (&config.name, counted(state.messages, "message"));

@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
+use jetsink_base::subject::SubjectPattern;
+use jetsink_base::text::shell_word;
+use jetsink_diagnostics::{Code, Finding};
+
 use super::eviction::mend_command;
 use super::facts::{Facts, FetchResult, NEARLY_FULL_PERCENT, percent};
 use super::only_copy;
 use super::plan::{Plan, overlaps, time};
-use crate::base::subject::SubjectPattern;
-use crate::base::text::shell_word;
-use crate::diagnostics::{Code, Finding};
-use crate::jetstream::api::{ConsumerConfig, StreamConfig, StreamInfo, limit};
+use crate::api::{ConsumerConfig, StreamConfig, StreamInfo, limit};
 
 /// The time that a restart can take.
 const RESTART_TIME: Duration = Duration::from_secs(30);
@@ -39,7 +40,7 @@ pub struct LettersStream<'a> {
 
 /// Findings about this stream.
 #[must_use]
-pub fn assess_stream(letters: &LettersStream<'_>, stream: &StreamInfo) -> Vec<Finding> {
+pub fn judge_dead_letter_stream(letters: &LettersStream<'_>, stream: &StreamInfo) -> Vec<Finding> {
     let config = &stream.config;
     let refused = loses_messages(config)
         .or_else(|| check_subjects(letters, config))
@@ -336,7 +337,7 @@ pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
                 }),
                 max_payload: facts.server.max_payload,
             };
-            findings.extend(assess_stream(&view, stream));
+            findings.extend(judge_dead_letter_stream(&view, stream));
             let (pattern, name, limits) = (
                 &letters.pattern,
                 &stream.config.name,
@@ -362,7 +363,7 @@ pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
 }
 
 /// The command that changes a limit of a stream, such as `max_bytes`.
-pub(crate) fn resize_command(stream: &str, limit: &str, value: u64) -> String {
+pub fn resize_command(stream: &str, limit: &str, value: u64) -> String {
     format!(
         "nats stream edit {} --{} {value}",
         shell_word(stream),
@@ -372,7 +373,7 @@ pub(crate) fn resize_command(stream: &str, limit: &str, value: u64) -> String {
 
 /// The command that doubles the limit which the stream is closest to. Old servers delete messages
 /// if a limit falls below the stored amount, so the new limit is above that too.
-pub(crate) fn enlarge_command(stream: &StreamInfo) -> Option<String> {
+pub fn enlarge_command(stream: &StreamInfo) -> Option<String> {
     let (what, limit, stored) = stream
         .fills()
         .into_iter()

@@ -6,9 +6,10 @@
 
 use std::collections::BTreeMap;
 
+use jetsink_base::text::shell_word;
+
 use super::facts::{NEARLY_FULL_PERCENT, percent};
-use crate::base::text::shell_word;
-use crate::jetstream::api::{StreamConfig, StreamInfo, limit};
+use crate::api::{StreamConfig, StreamInfo, limit};
 
 /// More than the server stores with a message, besides its subject, header lines and body.
 const MESSAGE_OVERHEAD: u64 = 64;
@@ -20,14 +21,14 @@ const PERCENT_PER_READING: u64 = 5;
 
 /// What a dead letter adds to a stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Footprint {
+pub struct Footprint {
     messages: u64,
     bytes: u64,
 }
 
 impl Footprint {
     /// Adds a message. `lines` has the length of each header's name plus its value.
-    pub(crate) fn with_message(
+    pub fn with_message(
         self,
         subject: &str,
         lines: impl Iterator<Item = usize>,
@@ -55,7 +56,7 @@ impl Footprint {
     "dead-letter stream {stream} would soon delete old dead letters for new ones: it has {used} of {name} {limit}. \
      To keep them all, run: {command}"
 )]
-pub(crate) struct WouldEvict {
+pub struct WouldEvict {
     stream: String,
     name: &'static str,
     limit: u64,
@@ -65,7 +66,7 @@ pub(crate) struct WouldEvict {
 
 /// One reading of a stream, and the dead letters that were admitted since.
 #[derive(Debug)]
-pub(crate) struct Headroom {
+pub struct Headroom {
     config: StreamConfig,
     stored: Footprint,
     admitted: Footprint,
@@ -75,7 +76,7 @@ pub(crate) struct Headroom {
 
 impl Headroom {
     /// A limit per subject is only observed if `stream` has the counts of its subjects.
-    pub(crate) fn of(stream: &StreamInfo) -> Self {
+    pub fn of(stream: &StreamInfo) -> Self {
         Self {
             config: stream.config.clone(),
             stored: Footprint {
@@ -91,7 +92,7 @@ impl Headroom {
     ///
     /// # Errors
     /// The stream has reached 80 % of a limit that evicts, or the letter would exceed that limit.
-    pub(crate) fn admit(&mut self, subject: &str, letter: Footprint) -> Result<(), WouldEvict> {
+    pub fn admit(&mut self, subject: &str, letter: Footprint) -> Result<(), WouldEvict> {
         let total = self.stored.plus(self.admitted);
         let of_subject = if self.config.subject_transform.is_some() {
             // The letter is stored under another subject, perhaps the fullest.
@@ -127,12 +128,12 @@ impl Headroom {
     }
 
     /// Whether the stream evicts at all.
-    pub(crate) fn is_limited(&self) -> bool {
+    pub fn is_limited(&self) -> bool {
         self.config.evicts()
     }
 
     /// Whether so much was admitted that the stream must be read again.
-    pub(crate) fn is_spent(&self) -> bool {
+    pub fn is_spent(&self) -> bool {
         let Footprint { messages, bytes } = self.admitted;
         let mut amounts = limits(&self.config)
             .into_iter()

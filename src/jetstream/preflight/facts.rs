@@ -2,7 +2,7 @@
 
 use super::permissions::Permission;
 use super::plan::Plan;
-use crate::jetstream::api::{AccountInfo, ConsumerConfig, ConsumerInfo, StreamInfo};
+use crate::api::{AccountInfo, ConsumerConfig, ConsumerInfo, StreamInfo};
 
 /// The result of a request.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -141,7 +141,7 @@ pub enum Outcome {
 impl Facts {
     /// The configuration of the durable: the planned one, else the present one.
     #[must_use]
-    pub fn configuration(&self) -> Option<&ConsumerConfig> {
+    pub(crate) fn configuration(&self) -> Option<&ConsumerConfig> {
         self.wanted
             .as_ref()
             .or_else(|| self.durable.found().map(|durable| &durable.config))

@@ -27,35 +27,35 @@ mod watcher;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use access::{Access, Operation, Resource};
+use jetsink_diagnostics as diagnostics;
+
+pub use access::{Access, Operation, Resource};
 pub use account::{NO_JETSTREAM_REMEDY, answered_once};
 pub use ack_all::{ack_all_needs_own_api, ack_all_refused, judge_ack_all};
 pub use creation::{IMPOSED_REMEDY, imposed_threshold, namesake, vanished_durable};
-pub(crate) use creation::{refused_dry_run, waiting_work_queue};
+pub use creation::{refused_dry_run, waiting_work_queue};
 pub use dead_letters::{
-    LettersStream, assess_stream as judge_dead_letter_stream, captured_elsewhere,
-    limits as limits_in_words, loses_messages, may_forget, missing as missing_dead_letter_stream,
+    LettersStream, captured_elsewhere, judge_dead_letter_stream, limits as limits_in_words,
+    loses_messages, may_forget, missing as missing_dead_letter_stream,
 };
-pub(crate) use dead_letters::{enlarge_command, resize_command};
-pub(crate) use eviction::{Footprint, Headroom};
+pub use dead_letters::{enlarge_command, resize_command};
+pub use eviction::{Footprint, Headroom};
 pub use facts::{
     DeadLetterFacts, Exhausted, Facts, FetchResult, NoJetStream, Outcome, ServerFacts, Trial,
     percent,
 };
 pub use only_copy::assess as judge_left_out;
-pub(crate) use only_copy::{assess_redacted, assess_skips};
-pub(crate) use partitions::{Outside, describe as describe_partitions, wrong_transform};
+pub use only_copy::{assess_redacted, assess_skips};
+pub use partitions::{Outside, describe as describe_partitions, wrong_transform};
 pub use permissions::{Direction, For, Permission, block, needed};
 pub(crate) use plan::covered;
 pub use plan::{DestinationHistory, LeftOut, LetterPlan, Plan};
-pub(crate) use position::{is_ahead, new_destination, refill_advice};
+pub use position::{is_ahead, new_destination, refill_advice};
 pub use retention::removed_schedule;
-pub(crate) use retention::{OVERLAP_REMEDY, overlap_on_work_queue};
+pub use retention::{OVERLAP_REMEDY, overlap_on_work_queue};
 pub use target::{forgets, refuses};
-pub(crate) use versions::may_drop_large_redeliveries;
-pub(crate) use watcher::{never_exhausts, unwatchable};
-
-use crate::diagnostics;
+pub use versions::may_drop_large_redeliveries;
+pub use watcher::{never_exhausts, unwatchable};
 
 /// Why the server would refuse the durable that is to be created or changed.
 #[must_use]

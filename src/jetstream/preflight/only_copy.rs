@@ -1,9 +1,10 @@
 //! What no stream keeps: parts of a message that dead letters leave out, and skipped messages.
 
+use jetsink_diagnostics::{Code, Finding};
+
 use super::facts::{Facts, FetchResult};
 use super::plan::LeftOut;
-use crate::diagnostics::{Code, Finding};
-use crate::jetstream::api::StreamConfig;
+use crate::api::StreamConfig;
 
 /// Whether the stream keeps settled messages. `Some(None)` if the stream cannot be read, and `None`
 /// if there is no stream.
@@ -55,7 +56,7 @@ pub fn assess(stream: &str, keeps: Option<bool>, left_out: LeftOut) -> Vec<Findi
 
 /// The warning for a dead letter that redacts these headers, if their only copy is in a stream that
 /// will remove the message.
-pub(crate) fn assess_redacted(source: &StreamConfig, headers: &[&str]) -> Option<Finding> {
+pub fn assess_redacted(source: &StreamConfig, headers: &[&str]) -> Option<Finding> {
     if headers.is_empty() {
         return None;
     }
@@ -78,7 +79,7 @@ pub(crate) fn assess_redacted(source: &StreamConfig, headers: &[&str]) -> Option
 }
 
 /// The refusal of a transform that skips, if a skipped message could be gone.
-pub(crate) fn assess_skips(stream: &str, keeps: Option<bool>) -> Option<Finding> {
+pub fn assess_skips(stream: &str, keeps: Option<bool>) -> Option<Finding> {
     let (seen, permit) = deletion(stream, keeps)?;
     Some(Finding::refusal(
         Code::SkipOnlyCopy,

@@ -1,20 +1,21 @@
 //! Whether the stream's subject transform fits the partitions and the signatures.
 
+use jetsink_base::subject::without_partition;
+use jetsink_base::text::counted;
+use jetsink_diagnostics::{Code, Finding};
+
 use super::facts::{Facts, FetchResult};
 use super::plan::{Plan, covered, overlaps};
-use crate::base::subject::without_partition;
-use crate::base::text::counted;
-use crate::diagnostics::{Code, Finding};
-use crate::jetstream::api::{StreamConfig, SubjectTransform, version};
+use crate::api::{StreamConfig, SubjectTransform, version};
 
 /// The stored messages that belong to no partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Outside {
-    pub(crate) messages: u64,
+pub struct Outside {
+    pub messages: u64,
     /// The subject of one of them.
-    pub(crate) example: Option<String>,
+    pub example: Option<String>,
     /// Whether all subjects of the stream were read.
-    pub(crate) is_complete: bool,
+    pub is_complete: bool,
 }
 
 pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
@@ -65,7 +66,7 @@ fn left_over(plan: &Plan, count: u32, facts: &Facts) -> Option<Finding> {
 }
 
 /// What only `jetsink check` reports, once for all partitions.
-pub(crate) fn describe(plan: &Plan, facts: &Facts, outside: &FetchResult<Outside>) -> Vec<Finding> {
+pub fn describe(plan: &Plan, facts: &Facts, outside: &FetchResult<Outside>) -> Vec<Finding> {
     let (Some(count), Some(stream)) = (plan.partitions, facts.stream.found()) else {
         return Vec::new();
     };
@@ -109,11 +110,7 @@ fn changed_signed_subject(plan: &Plan, config: &StreamConfig) -> Option<Finding>
 }
 
 /// The finding for a stream whose own transform does not make `count` partitions.
-pub(crate) fn wrong_transform(
-    count: u32,
-    config: &StreamConfig,
-    server_version: &str,
-) -> Option<Finding> {
+pub fn wrong_transform(count: u32, config: &StreamConfig, server_version: &str) -> Option<Finding> {
     let name = &config.name;
     let edit = edit_command(count, config, server_version);
     let (seen, remedy) = match config.partitions() {

@@ -1,5 +1,8 @@
 //! The permissions that a configuration needs, and no more. `jetsink check` tests them, `jetsink permissions` prints them.
 
+use jetsink_base::closed_set;
+use jetsink_diagnostics::{Code, Finding};
+
 use self::RowNeed::{FeedsWatcher, Informs, Required, TellsMore};
 use super::access::Access::{self, Ack, Api, Configured, Discard, Inbox, Letters, LongAck};
 use super::access::Operation::{
@@ -12,9 +15,7 @@ use super::access::Resource::{
 };
 use super::facts::{Facts, FetchResult, Outcome};
 use super::plan::Plan;
-use crate::base::closed_set::closed_set;
-use crate::diagnostics::{Code, Finding};
-use crate::jetstream::api::OWN_API;
+use crate::api::OWN_API;
 
 closed_set! {
     /// Publish or subscribe.
@@ -28,7 +29,7 @@ closed_set! {
 
 /// What happens without a permission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Need {
+pub(crate) enum Need {
     /// The daemon does not work.
     Required,
     /// It works, and can do less in rare cases.
@@ -63,9 +64,9 @@ pub struct Permission {
     /// The subject, as it is written into the server's configuration.
     pub subject: String,
     /// What happens without it.
-    pub need: Need,
+    pub(crate) need: Need,
     /// What it is for.
-    pub purpose: &'static str,
+    pub(crate) purpose: &'static str,
 }
 
 /// One permission: how much it is needed, what the user does, and why.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::base::value::Defaulted;
+use jetsink_base::value::Defaulted;
 
 /// What the configuration asks for.
 #[derive(Clone, Debug, Default)]
@@ -96,7 +96,7 @@ pub enum DestinationHistory {
 
 impl DestinationHistory {
     /// When the stream was created whose records the destination has, if it has any.
-    pub(crate) const fn fed_by(&self) -> Option<i64> {
+    pub const fn fed_by(&self) -> Option<i64> {
         match self {
             Self::FedBy { stream_created } => Some(*stream_created),
             Self::New | Self::Unknown => None,
@@ -137,7 +137,7 @@ pub(super) fn time(nanoseconds: u64) -> String {
 
 /// Whether a subject can match both patterns.
 pub(crate) fn overlaps(left: &str, right: &str) -> bool {
-    use crate::base::subject::SubjectPattern;
+    use jetsink_base::subject::SubjectPattern;
     match (SubjectPattern::parse(left), SubjectPattern::parse(right)) {
         (Ok(left), Ok(right)) => left.overlaps(&right),
         (Err(_), _) | (_, Err(_)) => false,
@@ -146,7 +146,7 @@ pub(crate) fn overlaps(left: &str, right: &str) -> bool {
 
 /// Whether one of the patterns matches every subject that `inner` matches.
 pub(crate) fn covered(inner: &str, outer: &[String]) -> bool {
-    use crate::base::subject::SubjectPattern;
+    use jetsink_base::subject::SubjectPattern;
     let Ok(inner) = SubjectPattern::parse(inner) else {
         return true;
     };

@@ -1,9 +1,10 @@
 //! Whether the position of the durable fits its stream and its destination.
 
+use jetsink_diagnostics::{Code, Finding};
+
 use super::facts::Facts;
 use super::plan::Plan;
-use crate::diagnostics::{Code, Finding};
-use crate::jetstream::api::{ConsumerInfo, StreamInfo};
+use crate::api::{ConsumerInfo, StreamInfo};
 
 pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
     let Some(durable) = facts.durable.found() else {
@@ -15,7 +16,7 @@ pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
 
 /// Whether the durable stands after the last message of the stream. Any delivery between the two
 /// requests has this effect too, unless the stream was read after the durable.
-pub(crate) fn is_ahead(durable: &ConsumerInfo, stream: &StreamInfo) -> bool {
+pub fn is_ahead(durable: &ConsumerInfo, stream: &StreamInfo) -> bool {
     let position = durable.delivered.stream_seq;
     // Somebody can create a durable that starts at a future sequence on purpose.
     let start = durable.config.opt_start_seq;
@@ -24,7 +25,7 @@ pub(crate) fn is_ahead(durable: &ConsumerInfo, stream: &StreamInfo) -> bool {
 }
 
 /// The finding for a destination that is new, such as `table orders`, if the durable is not.
-pub(crate) fn new_destination(
+pub fn new_destination(
     name: &str,
     durable: &ConsumerInfo,
     stream: Option<&StreamInfo>,
@@ -42,7 +43,7 @@ pub(crate) fn new_destination(
 }
 
 /// How to get the settled messages into a destination that has lost them.
-pub(crate) fn refill_advice(stream: Option<&StreamInfo>) -> &'static str {
+pub fn refill_advice(stream: Option<&StreamInfo>) -> &'static str {
     if stream.is_none_or(|stream| stream.config.keeps_what_is_settled()) {
         "fill it again: stop the pipeline's daemons, and add --load-again to one jetsink run"
     } else {

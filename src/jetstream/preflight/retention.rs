@@ -1,13 +1,14 @@
 //! The contents of the stream, and the risks of a retention that deletes what is settled (docs/internals/architecture.md#retention).
 
+use jetsink_base::subject::SubjectPattern;
+use jetsink_base::text::counted;
+use jetsink_diagnostics::{Code, Finding};
+
 use super::dead_letters::limits;
 use super::facts::{Exhausted, Facts, FetchResult, percent};
 use super::plan::{Plan, covered, overlaps};
 use super::stalled::stalled;
-use crate::base::subject::SubjectPattern;
-use crate::base::text::counted;
-use crate::diagnostics::{Code, Finding};
-use crate::jetstream::api::{ConsumerConfig, ConsumerInfo, StreamInfo, nanoseconds};
+use crate::api::{ConsumerConfig, ConsumerInfo, StreamInfo, nanoseconds};
 
 /// For this time after its creation a durable counts as new.
 const NEW_DURABLE_NANOS: i64 = 24 * 3600 * 1_000_000_000;
@@ -228,12 +229,12 @@ pub(super) fn overlap(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
 }
 
 /// What to do if two durables of a work queue want the same messages.
-pub(crate) const OVERLAP_REMEDY: &str = "give them filters that have no subject in common, or \
+pub const OVERLAP_REMEDY: &str = "give them filters that have no subject in common, or \
     share one durable. For several destinations use a stream with interest retention; a work queue \
     cannot be changed into one, but the nats sink can copy it into one";
 
 /// The refusal for two consumers of a work queue, each a name and its filters, if these overlap.
-pub(crate) fn overlap_on_work_queue(
+pub fn overlap_on_work_queue(
     stream: &str,
     (durable, ours): (&str, &[String]),
     (name, theirs): (&str, &[String]),

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use jetsink_diagnostics::{Code, Finding};
+
 use super::facts::Facts;
 use super::plan::Plan;
-use crate::diagnostics::{Code, Finding};
 
 pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
     let (Some(duplicate_window), Some(durable)) = (plan.sink_memory, facts.configuration()) else {

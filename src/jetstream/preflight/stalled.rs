@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use jetsink_diagnostics::{Code, Finding};
+
 use super::facts::Facts;
-use crate::diagnostics::{Code, Finding};
-use crate::jetstream::api::{ConsumerInfo, SequenceInfo, StreamInfo, limit, nanoseconds};
+use crate::api::{ConsumerInfo, SequenceInfo, StreamInfo, limit, nanoseconds};
 
 /// A working consumer can be silent for this long, for instance during a restart.
 const TOLERATED_SILENCE: Duration = Duration::from_secs(30);

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use jetsink_base::text::counted;
+use jetsink_diagnostics::{Code, Finding};
+
 use super::facts::{Facts, FetchResult, NEARLY_FULL_PERCENT, percent};
 use super::plan::{Plan, time};
-use crate::base::text::counted;
-use crate::diagnostics::{Code, Finding};
-use crate::jetstream::api::{StreamInfo, StreamSource, limit, nanoseconds};
+use crate::api::{StreamInfo, StreamSource, limit, nanoseconds};
 
 /// The names of the MQTT gateway's own streams begin with this.
 const MQTT_STREAM_PREFIX: &str = "$MQTT_";

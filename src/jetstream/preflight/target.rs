@@ -1,9 +1,9 @@
 //! Whether a stream will store a message, as far as its configuration shows.
 
+use jetsink_base::subject::SubjectPattern;
+
 use super::facts::FetchResult;
-use crate::base::subject::SubjectPattern;
-use crate::jetstream::api::limit;
-use crate::jetstream::api::{ConsumerInfo, StreamInfo, SubjectTransform};
+use crate::api::{ConsumerInfo, StreamInfo, SubjectTransform, limit};
 
 /// Why the stream would refuse a message with this subject and size (with headers); `None` if nothing is known against it.
 #[must_use]

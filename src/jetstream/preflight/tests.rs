@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use jetsink_diagnostics::{Code, Finding, Level};
+
 use super::*;
-use crate::diagnostics::{Code, Finding, Level};
-use crate::jetstream::api::{
+use crate::api::{
     ConsumerConfig, ConsumerInfo, StreamConfig, StreamInfo, StreamSource, StreamState,
 };
 

@@ -4,9 +4,10 @@
 //! The version of the stream's leader counts. With a domain, or while a cluster is upgraded, this can be another server than the
 //! connected one. Servers since 2.11 write their version into the response. The versions of the followers are not known.
 
+use jetsink_diagnostics::{Code, Finding};
+
 use super::facts::Facts;
-use crate::diagnostics::{Code, Finding};
-use crate::jetstream::api::{StreamInfo, Version, version};
+use crate::api::{StreamInfo, Version, version};
 
 /// A fault of some server versions.
 struct ServerBug {
@@ -61,10 +62,7 @@ const FIRST_VERSION_KEEPING_REDELIVERIES: Version = (2, 10, 16);
 
 /// Whether the stream's leader may put off a redelivery that exceeds a pull for another ack wait.
 /// Pulling such a message alone then comes too late, so it would never arrive.
-pub(crate) fn may_drop_large_redeliveries(
-    server_version: &str,
-    stream: Option<&StreamInfo>,
-) -> bool {
+pub fn may_drop_large_redeliveries(server_version: &str, stream: Option<&StreamInfo>) -> bool {
     let has_metadata =
         stream.map(|stream| stream.config.metadata.contains_key(VERSION_METADATA_KEY));
     version(server_version).is_some_and(|connected| match has_metadata {

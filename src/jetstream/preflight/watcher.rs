@@ -1,10 +1,11 @@
 //! The durable of an application, which jetsink only watches.
 
+use jetsink_base::text::shell_word;
+use jetsink_diagnostics::{Code, Finding};
+
 use super::facts::{Facts, FetchResult};
 use super::plan::Plan;
-use crate::base::text::shell_word;
-use crate::diagnostics::{Code, Finding};
-use crate::jetstream::api::{ConsumerInfo, PIPELINE_DESCRIPTION, StreamInfo};
+use crate::api::{ConsumerInfo, PIPELINE_DESCRIPTION, StreamInfo};
 
 const USUAL_MAX_DELIVER: usize = 5;
 
@@ -38,10 +39,7 @@ pub(super) fn assess(plan: &Plan, facts: &Facts, findings: &mut Vec<Finding>) {
 }
 
 /// Why jetsink must not watch this durable. `advisories` is the durable that reads its advisories.
-pub(crate) fn unwatchable(
-    durable: &ConsumerInfo,
-    advisories: Option<&ConsumerInfo>,
-) -> Option<Finding> {
+pub fn unwatchable(durable: &ConsumerInfo, advisories: Option<&ConsumerInfo>) -> Option<Finding> {
     let name = &durable.name;
     let policy = &durable.config.ack_policy;
     if policy != "explicit" {
@@ -100,7 +98,7 @@ fn unread_advisories(plan: &Plan, facts: &Facts) -> Option<Finding> {
 }
 
 /// The warning for a durable that retries for ever, with the command that gives it a limit.
-pub(crate) fn never_exhausts(stream: &str, durable: &ConsumerInfo) -> Option<Finding> {
+pub fn never_exhausts(stream: &str, durable: &ConsumerInfo) -> Option<Finding> {
     (durable.config.max_deliver <= 0).then(|| {
         let seen = format!(
             "durable {} has no max_deliver, so only terminated messages get a dead letter",

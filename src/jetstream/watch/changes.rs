@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use jetsink_base::text::counted;
+use jetsink_diagnostics::Warning;
+
 use super::{Notice, Report, StreamSnapshot};
-use crate::base::text::counted;
-use crate::diagnostics::Warning;
-use crate::jetstream::api::{AccountInfo, ConsumerConfig, ConsumerInfo, StreamConfig};
-use crate::jetstream::preflight::percent;
+use crate::api::{AccountInfo, ConsumerConfig, ConsumerInfo, StreamConfig};
+use crate::preflight::percent;
 
 /// A limit is reported once at each of these percentages.
 const WARNING_PERCENTAGES: [u64; 3] = [80, 90, 100];
@@ -60,7 +61,7 @@ fn nearly_full(owner: &str, name: &str, limit: u64, used: u64) -> String {
 }
 
 /// The used percentage of an account's file storage, and the warning if it is nearly full.
-pub(crate) fn account_fill(account: &AccountInfo, num_replicas: usize) -> (u64, Option<String>) {
+pub fn account_fill(account: &AccountInfo, num_replicas: usize) -> (u64, Option<String>) {
     let stream = StreamConfig {
         num_replicas,
         ..StreamConfig::default()

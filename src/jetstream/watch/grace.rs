@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
+use jetsink_diagnostics::Warning;
+
 use super::lost::{delivers_all, is_at_limit, position};
 use super::{Notice, Report, StreamSnapshot};
-use crate::diagnostics::Warning;
 
 const GRACE_PERIOD: Duration = Duration::from_secs(10);
 /// A snapshot that comes this long after the period cannot tell what was removed within it.
@@ -88,7 +89,7 @@ fn excuse(report: &mut Report) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::jetstream::watch::Watch;
+    use crate::watch::Watch;
 
     /// A full stream of 1,000 messages, and a durable that has not delivered any.
     fn full() -> StreamSnapshot {

@@ -1,23 +1,23 @@
 //! Counts the publishes that an interest stream with several consumers discards.
 
-use crate::jetstream::api::{ConsumerInfo, StreamConfig, StreamInfo};
-use crate::jetstream::preflight::covered;
+use crate::api::{ConsumerInfo, StreamConfig, StreamInfo};
+use crate::preflight::covered;
 
 /// All consumers of a stream at one time.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Census {
+pub struct Census {
     /// The stream, read before its consumers.
-    pub(crate) stream: StreamInfo,
-    pub(crate) consumers: Vec<ConsumerInfo>,
+    pub stream: StreamInfo,
+    pub consumers: Vec<ConsumerInfo>,
     /// The last sequence of the stream, read after its consumers.
-    pub(crate) last_sequence_after: u64,
+    pub last_sequence_after: u64,
 }
 
 impl Census {
     /// How many messages were published since `before`, and are neither delivered nor pending at
     /// any consumer. Overlapping filters, redeliveries and backlogs make the number too low. It is
     /// 0 if the consumers have changed, since a deleted one may have taken the messages.
-    pub(crate) fn vanished_since(&self, before: &Self) -> u64 {
+    pub fn vanished_since(&self, before: &Self) -> u64 {
         if self.consumers.len() != before.consumers.len()
             || !self.stream.is_same_as(before.stream.created_at())
             || self.wants_every_subject()
@@ -42,7 +42,7 @@ impl Census {
     }
 
     /// The text of the warning.
-    pub(crate) fn describe(&self, vanished: u64) -> String {
+    pub fn describe(&self, vanished: u64) -> String {
         format!(
             "interest stream {} discarded at least {vanished} new messages (up to sequence {}): \
              the filters of its {} consumers do not match them. If you need these messages, add a \

@@ -7,11 +7,12 @@
 //! The *front* of a stream is its first sequence. A limit *overtakes* the durable when it moves the
 //! front past messages that were not delivered yet.
 
+use jetsink_diagnostics::Warning;
+
 use super::interest::covers_stream;
 use super::{Notice, Report, StreamSnapshot};
-use crate::diagnostics::Warning;
-use crate::jetstream::api::{ConsumerInfo, REPORTED_LOSS_KEY, StreamInfo, limit, nanoseconds};
-use crate::jetstream::preflight::percent;
+use crate::api::{ConsumerInfo, REPORTED_LOSS_KEY, StreamInfo, limit, nanoseconds};
+use crate::preflight::percent;
 
 /// How many sequences one log line names at most.
 const MAX_NAMED: usize = 10;
@@ -383,7 +384,7 @@ fn is_behind_front(latest: &StreamSnapshot) -> bool {
 }
 
 /// Whether the first snapshot needs [`StreamSnapshot::next_message`].
-pub(crate) fn needs_next_message(latest: &StreamSnapshot) -> bool {
+pub fn needs_next_message(latest: &StreamSnapshot) -> bool {
     let state = &latest.stream.state;
     let is_useful = if delivers_all(latest) {
         shows_gaps(latest) && state.num_deleted > 0
@@ -458,7 +459,7 @@ pub(super) fn removed_while_away(latest: &StreamSnapshot, in_sink: u64, report: 
 
 /// Counts the messages that the stream has removed since the creation of a durable that has never
 /// delivered. They raise no alarm, because a durable can be created long before its first use.
-pub(crate) fn removed_before_first_delivery(latest: &StreamSnapshot) -> u64 {
+pub fn removed_before_first_delivery(latest: &StreamSnapshot) -> u64 {
     let durable = &latest.durable;
     let wants_each = can_prove_loss(latest)
         && latest.stream.config.keeps_what_is_settled()
@@ -475,7 +476,7 @@ fn removed_unreported(latest: &StreamSnapshot) -> u64 {
 }
 
 /// The sequence up to which each message was delivered, or was reported as lost by a backfill.
-pub(crate) fn delivered_or_reported(durable: &ConsumerInfo) -> u64 {
+pub fn delivered_or_reported(durable: &ConsumerInfo) -> u64 {
     let entry = durable.config.metadata.get(REPORTED_LOSS_KEY);
     let reported = entry.and_then(|sequence| sequence.parse().ok());
     durable.delivered.stream_seq.max(reported.unwrap_or(0))

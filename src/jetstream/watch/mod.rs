@@ -14,15 +14,14 @@ mod tests;
 
 use std::time::Duration;
 
-pub(crate) use self::changes::account_fill;
+use jetsink_diagnostics::Warning;
+
+pub use self::changes::account_fill;
 use self::grace::Grace;
-pub(crate) use self::interest::Census;
+pub use self::interest::Census;
 use self::lost::Losses;
-pub(crate) use self::lost::{
-    delivered_or_reported, needs_next_message, removed_before_first_delivery,
-};
-use crate::diagnostics::Warning;
-use crate::jetstream::api::StreamSnapshot;
+pub use self::lost::{delivered_or_reported, needs_next_message, removed_before_first_delivery};
+use crate::api::StreamSnapshot;
 
 /// A line for the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -130,25 +129,25 @@ impl Watch {
 
     /// Tolerates the first removals after the last snapshot, if its durable has never delivered.
     /// `is_created_now`: jetsink has just created the durable.
-    pub(crate) fn begin_grace(&mut self, is_created_now: bool) {
+    pub fn begin_grace(&mut self, is_created_now: bool) {
         let first = self.before.as_ref();
         self.grace = first.and_then(|first| Grace::begin(first, is_created_now));
     }
 
     /// While the grace lasts, the time of its end. A snapshot at that time tells the tolerated
     /// removals from later ones.
-    pub(crate) fn grace_end(&self) -> Option<Duration> {
+    pub fn grace_end(&self) -> Option<Duration> {
         self.grace.as_ref().map(|grace| grace.end)
     }
 
     /// How many messages the report of the last snapshot proves to be lost.
-    pub(crate) fn certain_loss(&self, report: &Report) -> u64 {
+    pub fn certain_loss(&self, report: &Report) -> u64 {
         let is_certain = report.may_have_lost && self.last().is_some_and(lost::can_prove_loss);
         if is_certain { report.removed_unread } else { 0 }
     }
 
     /// The last snapshot.
-    pub(crate) const fn last(&self) -> Option<&StreamSnapshot> {
+    pub const fn last(&self) -> Option<&StreamSnapshot> {
         self.before.as_ref()
     }
 

@@ -340,7 +340,7 @@ fn the_ack_floors_age_counts_only_while_something_is_open() {
 #[test]
 fn each_change_is_reported_once() {
     let lead = |name: &str| {
-        Some(crate::jetstream::api::ClusterInfo {
+        Some(crate::api::ClusterInfo {
             leader: name.into(),
             ..Default::default()
         })

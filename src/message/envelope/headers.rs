@@ -101,7 +101,7 @@ impl Headers {
 /// Whether a header with this name is a command to the server, or to its MQTT gateway. A message that jetsink publishes again
 /// must not have such a header.
 #[must_use]
-pub(crate) fn is_command(name: &str) -> bool {
+pub fn is_command(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     let known_as_data = name.starts_with("nats-sinks-") || name == "nats-message-id";
     name.starts_with("nmqtt-") || (name.starts_with("nats-") && !known_as_data)

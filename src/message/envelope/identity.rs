@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use crate::base::clock::Timestamp;
+use jetsink_base::clock::Timestamp;
 
 /// The names of the stream and the durable. All deliveries of this process share them.
 #[derive(Debug, PartialEq, Eq)]

@@ -2,6 +2,7 @@
 //!
 //! The source builds the envelope. Nobody can settle a message with an envelope.
 
+pub mod builder;
 mod header_block;
 mod headers;
 mod identity;
@@ -15,22 +16,20 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use jetsink_base::clock::Timestamp;
 
 pub use header_block::HeaderBlockError;
 pub use headers::Headers;
-pub(crate) use headers::is_command;
+pub use headers::is_command;
 pub use identity::{Identity, SourceNames};
 pub use metadata::{Metadata, SharedMetadata};
-pub(crate) use mqtt::Qos;
-pub(crate) use mqtt::RENAMED_GATEWAY_HEADER;
-#[cfg(feature = "mqtt")]
-pub(crate) use mqtt::topic_to_subject;
-pub(crate) use origin::ORIGIN_HEADERS;
-pub(crate) use request_key::{REQUEST_KEY_HEADER, RejectedRequest, RequestKey};
-pub(crate) use trace::{SpanIds, TRACEPARENT, TraceParent};
-internal! { use {identity::Incarnation, mqtt::subject_to_topic, origin::Origin}; }
-
-use crate::base::clock::Timestamp;
+pub use mqtt::Qos;
+pub use mqtt::RENAMED_GATEWAY_HEADER;
+pub use mqtt::topic_to_subject;
+pub use origin::ORIGIN_HEADERS;
+pub use request_key::{REQUEST_KEY_HEADER, RejectedRequest, RequestKey};
+pub use trace::{SpanIds, TRACEPARENT, TraceParent};
+pub use {identity::Incarnation, mqtt::subject_to_topic, origin::Origin};
 
 /// One message, with what the server says about its delivery.
 #[derive(Clone)]
@@ -61,34 +60,34 @@ pub struct Envelope {
 }
 
 /// The headers that can have the message id, in any case. The first one that is not blank counts.
-pub(crate) const MESSAGE_ID_HEADERS: [&str; 3] = ["Nats-Msg-Id", "Nats-Message-Id", "message-id"];
+pub const MESSAGE_ID_HEADERS: [&str; 3] = ["Nats-Msg-Id", "Nats-Message-Id", "message-id"];
 
 /// The `Nats-Msg-Id` of a redriven message begins with this. The stream can still know the original id and would drop
 /// the message as a duplicate. The original id is in [`ORIGINAL_ID_HEADER`].
-pub(crate) const REDRIVE_ID: &str = "jetsink.redrive.";
+pub const REDRIVE_ID: &str = "jetsink.redrive.";
 /// The header that says how often a message was redriven.
-pub(crate) const REDRIVE_COUNT_HEADER: &str = "Jetsink-Redrive-Count";
+pub const REDRIVE_COUNT_HEADER: &str = "Jetsink-Redrive-Count";
 /// The subject of the original, in a redriven or restored copy that has another subject.
-pub(crate) const ORIGINAL_SUBJECT_HEADER: &str = "Jetsink-Original-Subject";
+pub const ORIGINAL_SUBJECT_HEADER: &str = "Jetsink-Original-Subject";
 /// The header that marks a message whose payload an operator has replaced.
-pub(crate) const EDITED_HEADER: &str = "Jetsink-Edited";
+pub const EDITED_HEADER: &str = "Jetsink-Edited";
 
 /// The `Nats-Msg-Id` of a message that the NATS sink has copied begins with this. The stream and the durable, the sequence and the
 /// time of its original follow.
-pub(crate) const COPY_ID: &str = "jetsink.copy.";
+pub const COPY_ID: &str = "jetsink.copy.";
 
 /// The original `Nats-Msg-Id` of a redriven or copied message. The name ends in lower case, since servers up to 2.9 search for
 /// the text `Nats-Msg-Id` and would find it in this header instead of the real one.
-pub(crate) const ORIGINAL_ID_HEADER: &str = "Jetsink-Original-nats-msg-id";
+pub const ORIGINAL_ID_HEADER: &str = "Jetsink-Original-nats-msg-id";
 
 /// Whether jetsink gave this `Nats-Msg-Id` when it published a message again.
 #[must_use]
-pub(crate) fn is_id_of_jetsink(id: &[u8]) -> bool {
+pub fn is_id_of_jetsink(id: &[u8]) -> bool {
     id.starts_with(REDRIVE_ID.as_bytes()) || id.starts_with(COPY_ID.as_bytes())
 }
 
 /// The name of the key-value bucket that this stream holds, if it holds one.
-pub(crate) fn bucket_of(stream: &str) -> Option<&str> {
+pub fn bucket_of(stream: &str) -> Option<&str> {
     stream.strip_prefix("KV_")
 }
 
@@ -163,7 +162,7 @@ impl Envelope {
 
     /// Whether the message says only that its subject has no value any more: a delete or purge in a
     /// key-value bucket, or a marker of the server.
-    pub(crate) fn is_delete(&self) -> bool {
+    pub fn is_delete(&self) -> bool {
         let is_removal = |operation: &Bytes| [&b"DEL"[..], b"PURGE"].contains(&&**operation);
         self.payload.is_empty()
             && (self.headers.get("KV-Operation").is_some_and(is_removal)
@@ -192,7 +191,7 @@ impl Envelope {
     }
 
     /// The idempotency key (docs/reference/formats.md#idempotency-key).
-    pub(crate) fn idempotency_key(&self) -> String {
+    pub fn idempotency_key(&self) -> String {
         format!(
             "stream-sequence:{}:{}",
             self.source.stream, self.stream_sequence
@@ -216,7 +215,7 @@ impl fmt::Debug for Envelope {
 
 #[cfg(test)]
 mod tests {
-    use crate::testing::builders::envelope;
+    use crate::envelope::builder::envelope;
 
     #[test]
     fn a_redriven_message_has_the_id_of_its_original() {

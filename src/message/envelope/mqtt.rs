@@ -24,7 +24,7 @@ use super::{Envelope, ORIGINAL_SUBJECT_HEADER, Origin};
 /// The header that the gateway adds, in the gateway's spelling; names of NATS headers are compared with their case.
 const GATEWAY_HEADER: &str = "Nmqtt-Pub";
 /// The gateway's header in a copy that a redrive or a restore has published.
-pub(crate) const RENAMED_GATEWAY_HEADER: &str = "Jetsink-Original-nmqtt-pub";
+pub const RENAMED_GATEWAY_HEADER: &str = "Jetsink-Original-nmqtt-pub";
 /// Where the gateway keeps its own messages: `$MQTT.msgs.sens.a` is not the topic `$MQTT/msgs/sens/a`.
 const GATEWAY_SUBJECTS: &str = "$MQTT.";
 /// Bytes of a topic: its length on the wire has two bytes (MQTT 3.1.1, section 1.5.3).
@@ -34,7 +34,7 @@ const MAX_TOPIC_BYTES: usize = 65_535;
 ///
 /// Do not trust them: a NATS publisher can write the gateway's header too.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Mqtt<'a> {
+pub struct Mqtt<'a> {
     /// The quality of service that its publisher asked for.
     pub qos: Qos,
     subject: &'a str,
@@ -43,7 +43,7 @@ pub(crate) struct Mqtt<'a> {
 /// The quality of service of MQTT. It is about the way from the publisher to the gateway, not about the stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[expect(clippy::enum_variant_names, reason = "the names are those of MQTT")]
-pub(crate) enum Qos {
+pub enum Qos {
     /// 0: sent once, not confirmed.
     AtMostOnce,
     /// 1: confirmed by PUBACK, sent again until then.
@@ -60,7 +60,7 @@ impl Envelope {
     /// service (0 to 2), followed by nothing or by one hexadecimal digit of flags; a header that is anything else, or that
     /// is there twice, was not written by the gateway.
     #[must_use]
-    pub(crate) fn mqtt(&self) -> Option<Mqtt<'_>> {
+    pub fn mqtt(&self) -> Option<Mqtt<'_>> {
         self.mqtt_from_gateway().or_else(|| {
             self.mqtt_in_header(RENAMED_GATEWAY_HEADER)
                 .filter(|_| self.has_original_subject())
@@ -68,7 +68,7 @@ impl Envelope {
     }
 
     /// As [`Self::mqtt`], but `None` for a copy.
-    pub(crate) fn mqtt_from_gateway(&self) -> Option<Mqtt<'_>> {
+    pub fn mqtt_from_gateway(&self) -> Option<Mqtt<'_>> {
         self.mqtt_in_header(GATEWAY_HEADER)
     }
 
@@ -95,7 +95,7 @@ impl Mqtt<'_> {
     /// The topic to which the message was published. `None` when no topic has this subject, or when the gateway
     /// stored the message for itself (`$MQTT.…`).
     #[must_use]
-    pub(crate) fn topic(&self) -> Option<String> {
+    pub fn topic(&self) -> Option<String> {
         if self.subject.starts_with(GATEWAY_SUBJECTS) {
             None
         } else {
@@ -107,7 +107,7 @@ impl Mqtt<'_> {
 impl Qos {
     /// 0, 1 or 2.
     #[must_use]
-    pub(crate) const fn number(self) -> u8 {
+    pub const fn number(self) -> u8 {
         match self {
             Self::AtMostOnce => 0,
             Self::AtLeastOnce => 1,
@@ -117,7 +117,7 @@ impl Qos {
 
     /// The quality of service with this number.
     #[must_use]
-    pub(crate) const fn from_number(number: u8) -> Option<Self> {
+    pub const fn from_number(number: u8) -> Option<Self> {
         match number {
             0 => Some(Self::AtMostOnce),
             1 => Some(Self::AtLeastOnce),
@@ -151,8 +151,7 @@ pub fn subject_to_topic(subject: &str) -> Option<String> {
 }
 
 /// The subject on which the gateway publishes the messages of this topic.
-#[cfg(feature = "mqtt")]
-pub(crate) fn topic_to_subject(topic: &str) -> String {
+pub fn topic_to_subject(topic: &str) -> String {
     let tokens = topic.split('/').map(|level| match level {
         "" => "/".to_owned(),
         _ => level.replace('.', "//"),
@@ -178,11 +177,11 @@ impl fmt::Debug for Mqtt<'_> {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_base::clock::Timestamp;
     use proptest::prelude::{any, prop_assert, prop_assert_eq, proptest};
 
     use super::*;
-    use crate::base::clock::Timestamp;
-    use crate::message::envelope::{Body, Headers, SharedMetadata, SourceNames};
+    use crate::envelope::{Body, Headers, SharedMetadata, SourceNames};
 
     /// Topics and their subjects, as nats-server 2.15.1 makes them.
     const PAIRS: [(&str, &str); 16] = [
@@ -368,7 +367,6 @@ mod tests {
         }
     }
 
-    #[cfg(feature = "mqtt")]
     #[test]
     fn the_subject_of_a_topic_gives_that_topic_back() {
         for topic in ["a/b", "/a//b/", "a.b/c", "./.", "/"] {

@@ -1,10 +1,11 @@
 //! The original place of a message that jetsink has published again. Records repeat it.
 
+use jetsink_base::clock::Timestamp;
+
 use super::{COPY_ID, Headers, Identity, REDRIVE_COUNT_HEADER, REDRIVE_ID};
-use crate::base::clock::Timestamp;
 
 /// The headers with the stream, sequence and time of the original.
-pub(crate) const ORIGIN_HEADERS: [&str; 3] = [
+pub const ORIGIN_HEADERS: [&str; 3] = [
     "Jetsink-Original-Stream",
     "Jetsink-Original-Stream-Sequence",
     "Jetsink-Original-Timestamp",
@@ -24,7 +25,7 @@ pub struct Origin<'a> {
 impl Identity {
     /// The first original of a restored message, before all restores and redrives. `None` unless it
     /// is from before `stream_began`, and has a sequence that a table can hold.
-    pub(crate) fn before_restores(
+    pub fn before_restores(
         headers: &Headers,
         stream: &str,
         stream_began: Timestamp,
@@ -43,7 +44,7 @@ impl Identity {
     }
 
     /// The identity of the first original if the headers mark a redriven copy, and otherwise this one.
-    pub(crate) fn before_redrives(self, headers: &Headers, stream: &str) -> Self {
+    pub fn before_redrives(self, headers: &Headers, stream: &str) -> Self {
         Origin::of_redriven(headers, stream).map_or(self, |origin| Self {
             sequence: origin.sequence,
             stored_at: origin.stored_at,
@@ -88,7 +89,7 @@ impl<'a> Origin<'a> {
     }
 
     /// The first original of a message that was redriven, restored, or both.
-    pub(crate) fn of_repeated(headers: &'a Headers, stream: &str) -> Option<Self> {
+    pub fn of_repeated(headers: &'a Headers, stream: &str) -> Option<Self> {
         let Some(restored) = Self::of_restored(headers, stream) else {
             return Self::of_redriven(headers, stream);
         };
@@ -111,7 +112,7 @@ impl<'a> Origin<'a> {
     }
 
     /// The original of a message that `jetsink restore` has put back into a stream of its name.
-    pub(crate) fn of_restored(headers: &'a Headers, stream: &str) -> Option<Self> {
+    pub fn of_restored(headers: &'a Headers, stream: &str) -> Option<Self> {
         let (id, durable) = copy_id_and_durable(headers)?;
         Self::of_copy(id)
             .filter(|origin| origin.stream == stream && durable.starts_with(Self::RESTORE_PREFIX))
@@ -124,10 +125,10 @@ impl<'a> Origin<'a> {
     }
 
     /// The message id of a restored message has this in place of the name of a durable.
-    pub(crate) const RESTORE_PREFIX: &'static str = "restore-";
+    pub const RESTORE_PREFIX: &'static str = "restore-";
 
     /// Reads a message id that [`copy_id`](Self::copy_id) has made.
-    pub(crate) fn of_copy(id: &'a str) -> Option<Self> {
+    pub fn of_copy(id: &'a str) -> Option<Self> {
         // No name of a stream or a durable has a dot.
         let parts: Vec<_> = id.strip_prefix(COPY_ID)?.split('.').collect();
         let [stream, _durable, sequence, stored_at] = *parts else {

@@ -6,18 +6,18 @@
 //! `Nats-Msg-Id`, so the header has no effect in another message to which somebody forwards it.
 
 use bytes::Bytes;
+use jetsink_base::clock::Timestamp;
 
 use super::{Headers, Identity};
-use crate::base::clock::Timestamp;
 
 /// The header in which a redrive stores a [`RequestKey`].
-pub(crate) const REQUEST_KEY_HEADER: &str = "Jetsink-Request-Key";
+pub const REQUEST_KEY_HEADER: &str = "Jetsink-Request-Key";
 /// No value that jetsink writes is longer.
 const MAX_VALUE_BYTES: usize = 64;
 
 /// The key with which a copy is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RequestKey {
+pub enum RequestKey {
     /// The copy is edited, so it has its own key.
     Own,
     /// A request with the key of this message may have been delivered, so all copies keep that key.
@@ -29,7 +29,7 @@ pub(crate) enum RequestKey {
 
 /// Stands for the name of a durable, so that the header stays short.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct DurableHash(u32);
+pub struct DurableHash(u32);
 
 impl DurableHash {
     fn of(durable: &str) -> Self {
@@ -39,17 +39,17 @@ impl DurableHash {
 
 /// A message that a durable has rejected.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct RejectedRequest<'a> {
-    pub(crate) identity: Identity,
+pub struct RejectedRequest<'a> {
+    pub identity: Identity,
     /// The key in the message's header, if the message is itself a copy.
-    pub(crate) key: Option<RequestKey>,
-    pub(crate) durable: &'a str,
-    pub(crate) may_be_delivered: bool,
+    pub key: Option<RequestKey>,
+    pub durable: &'a str,
+    pub may_be_delivered: bool,
 }
 
 impl RequestKey {
     /// Chooses the key for an unedited copy of a rejected message.
-    pub(crate) fn of_copy(rejected: RejectedRequest<'_>) -> Self {
+    pub fn of_copy(rejected: RejectedRequest<'_>) -> Self {
         let durable = DurableHash::of(rejected.durable);
         match rejected.key.unwrap_or(Self::Own) {
             key @ Self::Kept(_) => key,
@@ -63,7 +63,7 @@ impl RequestKey {
 
     /// Chooses a key that is new for the rejecting durable, even if that may have delivered the
     /// message. The other durables keep theirs.
-    pub(crate) fn renewed(rejected: RejectedRequest<'_>) -> Self {
+    pub fn renewed(rejected: RejectedRequest<'_>) -> Self {
         let of_others = match rejected.key.unwrap_or(Self::Own) {
             Self::Own => rejected.identity,
             Self::Kept(earlier) | Self::KeptByOthers(earlier, _) => earlier,
@@ -72,7 +72,7 @@ impl RequestKey {
     }
 
     /// Returns the message whose key this durable sends, or `None` for the copy's own key.
-    pub(crate) fn kept_for(self, durable: &str) -> Option<Identity> {
+    pub fn kept_for(self, durable: &str) -> Option<Identity> {
         match self {
             Self::Own => None,
             Self::Kept(earlier) => Some(earlier),
@@ -84,7 +84,7 @@ impl RequestKey {
 
     /// Reads the header of a message in `stream`. Returns `None` unless the header was written for
     /// this message.
-    pub(crate) fn read(headers: &Headers, stream: &str) -> Option<Self> {
+    pub fn read(headers: &Headers, stream: &str) -> Option<Self> {
         let mut parts = std::str::from_utf8(value(headers)?).ok()?.split('.');
         if parts.next()? != checksum(headers, stream)? {
             return None;
@@ -104,7 +104,7 @@ impl RequestKey {
     }
 
     /// Returns the header's value for the copy with these headers, or `None` if it has no id.
-    pub(crate) fn header_value(self, headers: &Headers, stream: &str) -> Option<String> {
+    pub fn header_value(self, headers: &Headers, stream: &str) -> Option<String> {
         let checksum = checksum(headers, stream)?;
         let of_kept =
             |earlier: Identity| format!("{checksum}.{}.{}", earlier.sequence, earlier.stored_at.0);
@@ -118,7 +118,7 @@ impl RequestKey {
     }
 
     /// Returns the bytes of the header's name and value, if the message has the header.
-    pub(crate) fn header_bytes(headers: &Headers) -> Option<usize> {
+    pub fn header_bytes(headers: &Headers) -> Option<usize> {
         value(headers).map(|value| REQUEST_KEY_HEADER.len() + value.len())
     }
 }

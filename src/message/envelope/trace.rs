@@ -3,11 +3,11 @@
 use super::Headers;
 
 /// The header that names the trace and the step of the producer.
-pub(crate) const TRACEPARENT: &str = "traceparent";
+pub const TRACEPARENT: &str = "traceparent";
 
 /// A valid `traceparent`, such as `00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01`. It has only digits, so a log can show it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct TraceParent<'a>(&'a str);
+pub struct TraceParent<'a>(&'a str);
 
 /// A step of a trace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub struct SpanIds {
 impl<'a> TraceParent<'a> {
     /// Reads the header of a message. `None` without one, or if it is not valid.
     #[must_use]
-    pub(crate) fn of(headers: &'a Headers) -> Option<Self> {
+    pub fn of(headers: &'a Headers) -> Option<Self> {
         let text = std::str::from_utf8(headers.all_ignoring_case(TRACEPARENT).next()?).ok()?;
         let parts: Vec<_> = text.split('-').collect();
         let [version, trace, step, flags] = parts[..] else {
@@ -43,13 +43,13 @@ impl<'a> TraceParent<'a> {
 
     /// The whole value.
     #[must_use]
-    pub(crate) const fn as_str(self) -> &'a str {
+    pub const fn as_str(self) -> &'a str {
         self.0
     }
 
     /// The ids, if the producer sends this trace to a collector.
     #[must_use]
-    pub(crate) fn sampled(self) -> Option<SpanIds> {
+    pub fn sampled(self) -> Option<SpanIds> {
         let mut parts = self.0.split('-');
         let _version = parts.next();
         let trace = u128::from_str_radix(parts.next()?, 16).ok()?;
@@ -60,7 +60,7 @@ impl<'a> TraceParent<'a> {
 
     /// The id of the trace, 32 hexadecimal digits.
     #[must_use]
-    pub(crate) fn trace_id(self) -> &'a str {
+    pub fn trace_id(self) -> &'a str {
         self.0.split('-').nth(1).unwrap_or_default()
     }
 }

@@ -12,26 +12,22 @@ use super::evaluate::Escape;
 use super::output::result_to_json;
 use super::text::Text;
 use super::{Expression, ExpressionError, Failure, Form};
-use crate::message::record::Record;
+use crate::record::Record;
 
 /// An [`Expression`] with placeholders. They are compiled into its tree, so its paths and its outline
 /// include them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(transparent)]
-pub(crate) struct BodyExpression(Expression);
+pub struct BodyExpression(Expression);
 
 impl BodyExpression {
     /// Checks and compiles an expression.
-    pub(crate) fn parse(text: &str) -> Result<Self, ExpressionError> {
+    pub fn parse(text: &str) -> Result<Self, ExpressionError> {
         Expression::parse_as(text, Dialect::WithPlaceholders).map(Self)
     }
 
     /// As [`Expression::json`]. If the result is a string, `escape` writes the values of its placeholders.
-    #[cfg_attr(
-        not(feature = "http"),
-        expect(dead_code, reason = "only that sink sends forms")
-    )]
-    pub(crate) fn json_with_escapes<'a>(
+    pub fn json_with_escapes<'a>(
         &self,
         record: &'a Record,
         escape: Escape,

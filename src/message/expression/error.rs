@@ -4,12 +4,12 @@ use std::fmt;
 
 use super::syntax::{MAX_BYTES, MAX_DEPTH};
 use super::value::Value;
-use crate::message::record::PathError;
+use crate::record::PathError;
 
 /// Why a text is not an expression that jetsink runs.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{position}: {mistake}")]
-pub(crate) struct ExpressionError {
+pub struct ExpressionError {
     pub(super) position: Position,
     pub(super) mistake: Mistake,
 }
@@ -69,7 +69,7 @@ pub(super) enum Mistake {
 
 impl ExpressionError {
     /// What to do about it in a [`BodyExpression`](super::BodyExpression).
-    pub(crate) fn remedy_for_body(&self) -> String {
+    pub fn remedy_for_body(&self) -> String {
         const EXAMPLES: &str = r#"write JSON like {"text": "Hot in {payload.room}", "t": {payload.temp}}, or text in its own quotes like "Hot in {payload.room}""#;
         let seeks_default = false;
         if self.mistake == (Mistake::Syntax { seeks_default }) {
@@ -88,7 +88,7 @@ impl ExpressionError {
     }
 
     /// What to do about it.
-    pub(crate) fn remedy(&self) -> String {
+    pub fn remedy(&self) -> String {
         match &self.mistake {
             Mistake::Syntax {
                 seeks_default: true,
@@ -175,7 +175,7 @@ impl fmt::Display for Position {
 
 /// Why an expression has no result for a message. No text here has anything of the message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Failure {
+pub enum Failure {
     #[error("the payload is not JSON")]
     NotJson,
     #[error("the payload is not UTF-8 text")]
@@ -233,7 +233,7 @@ pub(crate) enum Failure {
 
 impl Failure {
     /// The text for a failed condition, with the remedy for an optional field.
-    pub(crate) fn in_condition(&self) -> String {
+    pub fn in_condition(&self) -> String {
         if let Self::Missing(path) = self
             && path.starts_with("payload.")
         {
@@ -245,7 +245,7 @@ impl Failure {
     }
 
     /// What to write instead in a [`BodyExpression`](super::BodyExpression), as the end of a sentence.
-    pub(crate) fn advice_for_body(&self) -> String {
+    pub fn advice_for_body(&self) -> String {
         if let Self::Missing(path) | Self::NullInString(Some(path)) = self
             && path.contains(['.', '['])
         {

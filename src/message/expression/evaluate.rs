@@ -2,6 +2,7 @@
 //! The meter counts the work in steps, and fails an evaluation that exceeds its limit.
 
 use cel::common::ast::LiteralValue;
+use jetsink_base::json;
 
 use super::error::Failure;
 use super::functions::Call;
@@ -12,13 +13,12 @@ use super::program::Scope;
 use super::text::Text;
 use super::tree::{Connective, Element, Insertion, Loop, LoopBody, Node, StringPart};
 use super::value::Value;
-use crate::base::json;
-use crate::message::record::reformat_time;
+use crate::record::reformat_time;
 
 type Outcome<'a> = Result<Value<'a>, Failure>;
 
 /// Appends the value of a placeholder to its string.
-pub(crate) type Escape = fn(&str, &mut String);
+pub(super) type Escape = fn(&str, &mut String);
 
 #[derive(Clone, Copy)]
 pub(super) struct Evaluator<'scope, 'a> {

@@ -1,7 +1,7 @@
 //! Recognizes a path such as `payload.user-id`, which CEL reads as a subtraction.
 
 use super::item::ItemPath;
-use crate::message::record::FieldPath;
+use crate::record::FieldPath;
 
 /// Each word of the text that would be a path if its names with hyphens stood in brackets, together
 /// with that path.
@@ -34,7 +34,7 @@ fn with_brackets(word: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use crate::message::expression::RowExpression;
+    use crate::expression::RowExpression;
 
     #[test]
     fn a_name_with_a_hyphen_gets_its_spelling_and_a_subtraction_does_not() {

@@ -2,23 +2,23 @@
 
 use std::borrow::Cow;
 
-use crate::message::record::{PathStep, follow, parse_step};
+use crate::record::{PathStep, follow, parse_step};
 
 const ITEM: &str = "item";
 const ITEM_INDEX: &str = "item_index";
 
 /// One item of an array.
 #[derive(Clone, Copy)]
-pub(crate) struct Item<'a> {
+pub struct Item<'a> {
     /// From 0.
-    pub(crate) index: usize,
+    pub index: usize,
     /// Strict JSON, as it is written.
-    pub(crate) json: &'a str,
+    pub json: &'a str,
 }
 
 /// A path such as `item.sku`, or `item_index`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ItemPath {
+pub struct ItemPath {
     pub(super) text: String,
     target: Target,
 }
@@ -50,12 +50,12 @@ impl ItemPath {
         })
     }
 
-    pub(crate) fn is_index(&self) -> bool {
+    pub fn is_index(&self) -> bool {
         self.target == Target::Index
     }
 
     /// The steps into the item; `None` for its index.
-    pub(crate) fn steps(&self) -> Option<&[PathStep]> {
+    pub fn steps(&self) -> Option<&[PathStep]> {
         match &self.target {
             Target::Index => None,
             Target::Within(steps) => Some(steps),
@@ -63,7 +63,7 @@ impl ItemPath {
     }
 
     /// The JSON at this path, if the item has it.
-    pub(crate) fn find<'a>(&self, item: Item<'a>) -> Option<Cow<'a, str>> {
+    pub fn find<'a>(&self, item: Item<'a>) -> Option<Cow<'a, str>> {
         match &self.target {
             Target::Index => Some(item.index.to_string().into()),
             Target::Within(steps) => follow(item.json, steps).map(Cow::from),

@@ -33,24 +33,23 @@ use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;
 
+use jetsink_base::json;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-pub(crate) use self::body::BodyExpression;
-pub(crate) use self::error::{ExpressionError, Failure};
-pub(crate) use self::functions::examples_for as function_examples;
-pub(crate) use self::item::{Item, ItemPath};
-pub(crate) use self::outline::{Comparison, Literal, Operand, Outline};
-pub(crate) use self::row::{Evaluation, RowExpression};
-
+pub use self::body::BodyExpression;
 use self::compile::Dialect;
+pub use self::error::{ExpressionError, Failure};
+pub use self::functions::function_examples;
+pub use self::item::{Item, ItemPath};
+pub use self::outline::{Comparison, Literal, Operand, Outline};
 use self::program::Program;
-use crate::base::json;
-use crate::message::record::{FieldPath, JsonBody, PathValue, Record, TextType};
+pub use self::row::{Evaluation, RowExpression};
+use crate::record::{FieldPath, JsonBody, PathValue, Record, TextType};
 
 /// An expression that has been checked.
 #[derive(Clone)]
-pub(crate) struct Expression {
+pub struct Expression {
     text: String,
     form: Form,
 }
@@ -63,7 +62,7 @@ enum Form {
 
 impl Expression {
     /// Checks and compiles an expression.
-    pub(crate) fn parse(text: &str) -> Result<Self, ExpressionError> {
+    pub fn parse(text: &str) -> Result<Self, ExpressionError> {
         Self::parse_as(text, Dialect::Plain)
     }
 
@@ -79,14 +78,14 @@ impl Expression {
     }
 
     /// The field path, if the expression is nothing else.
-    pub(crate) const fn as_path(&self) -> Option<&FieldPath> {
+    pub const fn as_path(&self) -> Option<&FieldPath> {
         match &self.form {
             Form::Path(path) => Some(path),
             Form::Program(_) => None,
         }
     }
 
-    pub(crate) fn outline(&self) -> Outline {
+    pub fn outline(&self) -> Outline {
         match &self.form {
             Form::Path(path) => Outline::of_paths([path]),
             Form::Program(program) => program.outline.clone(),
@@ -94,7 +93,7 @@ impl Expression {
     }
 
     /// The paths that it reads.
-    pub(crate) fn paths(&self) -> impl Iterator<Item = &FieldPath> {
+    pub fn paths(&self) -> impl Iterator<Item = &FieldPath> {
         let of_program = match &self.form {
             Form::Path(_) => None,
             Form::Program(program) => Some(program.paths()),
@@ -105,12 +104,12 @@ impl Expression {
     }
 
     /// Whether the result depends on the payload of the message.
-    pub(crate) fn reads_body(&self) -> bool {
+    pub fn reads_body(&self) -> bool {
         self.paths().any(FieldPath::reads_body)
     }
 
     /// Whether the result is one value of the message, at most with another type or unit, or with a default.
-    pub(crate) fn only_converts(&self) -> bool {
+    pub fn only_converts(&self) -> bool {
         match &self.form {
             Form::Path(_) => true,
             Form::Program(program) => program.tree.only_converts(),
@@ -119,7 +118,7 @@ impl Expression {
 
     /// Whether it has a loop or a regular expression, which can take far longer than a scan of
     /// the payload.
-    pub(crate) fn is_heavy(&self) -> bool {
+    pub fn is_heavy(&self) -> bool {
         match &self.form {
             Form::Path(_) => false,
             Form::Program(program) => program.is_heavy,
@@ -128,7 +127,7 @@ impl Expression {
 
     /// The result as JSON. `None` for a bare path that the message lacks, and for an empty
     /// optional.
-    pub(crate) fn json<'a>(&self, record: &'a Record) -> Result<Option<Cow<'a, str>>, Failure> {
+    pub fn json<'a>(&self, record: &'a Record) -> Result<Option<Cow<'a, str>>, Failure> {
         match &self.form {
             Form::Path(path) => Ok(find(path, record, &record.json_body())?
                 .map(|value| path_to_json(value, path.text_type()))),
@@ -139,7 +138,7 @@ impl Expression {
     }
 
     /// The result of a condition. A missing value is a failure, also for a bare path.
-    pub(crate) fn holds(&self, record: &Record) -> Result<bool, Failure> {
+    pub fn holds(&self, record: &Record) -> Result<bool, Failure> {
         match &self.form {
             Form::Path(path) => match find(path, record, &record.json_body())? {
                 Some(PathValue::Json(json)) => json.parse().map_err(|_| Failure::NotBoolean),

@@ -3,12 +3,12 @@
 use std::cmp::Ordering;
 
 use chrono::TimeDelta;
+use jetsink_base::json::Members;
 
 use super::error::Failure;
 use super::functions::time::{checked_duration, checked_timestamp};
 use super::meter::Meter;
 use super::value::{Value, truncated};
-use crate::base::json::Members;
 
 #[derive(Clone, Copy)]
 pub(super) enum Operator {

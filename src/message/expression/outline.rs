@@ -3,20 +3,20 @@
 use std::fmt;
 
 use super::item::ItemPath;
-use crate::message::record::FieldPath;
+use crate::record::FieldPath;
 
 /// The paths and the comparisons of an expression or a template.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Outline {
+pub struct Outline {
     /// Each path once.
-    pub(crate) reads: Vec<Read>,
-    pub(crate) comparisons: Vec<Comparison>,
-    pub(crate) doubts: Vec<Doubt>,
+    pub reads: Vec<Read>,
+    pub comparisons: Vec<Comparison>,
+    pub doubts: Vec<Doubt>,
 }
 
 /// Something valid that rarely does what its author means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Doubt {
+pub enum Doubt {
     /// The types in each message decide whether a division keeps its fraction.
     Division,
     /// A format for times without a `%`.
@@ -27,7 +27,7 @@ pub(crate) enum Doubt {
 
 impl Doubt {
     /// What is wrong, as the predicate of a sentence, and the remedy.
-    pub(crate) const fn explain(self) -> (&'static str, &'static str) {
+    pub const fn explain(self) -> (&'static str, &'static str) {
         match self {
             Self::Division => (
                 "divides a value of the message: whole numbers lose the fraction, and a value with a fraction gets a dead letter",
@@ -46,30 +46,30 @@ impl Doubt {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Read {
-    pub(crate) operand: Operand,
+pub struct Read {
+    pub operand: Operand,
     /// Only a branch of `?:` or a default needs the value, so the path can be right although no
     /// message has it.
-    pub(crate) is_in_branch: bool,
+    pub is_in_branch: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Operand {
+pub enum Operand {
     Message(FieldPath),
     Item(ItemPath),
 }
 
 /// The value at a path is compared with a literal.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Comparison {
-    pub(crate) path: FieldPath,
-    pub(crate) literal: Literal,
+pub struct Comparison {
+    pub path: FieldPath,
+    pub literal: Literal,
     /// `==`, `!=` or `in`, and not an operator such as `<`.
-    pub(crate) is_equality: bool,
+    pub is_equality: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Literal {
+pub enum Literal {
     Text(String),
     /// With its value, if that is an `int`.
     Number(Option<i64>),
@@ -78,7 +78,7 @@ pub(crate) enum Literal {
 
 impl Outline {
     /// The outline of bare paths.
-    pub(crate) fn of_paths<'a>(paths: impl IntoIterator<Item = &'a FieldPath>) -> Self {
+    pub fn of_paths<'a>(paths: impl IntoIterator<Item = &'a FieldPath>) -> Self {
         let mut outline = Self::default();
         for path in paths {
             outline.add(Operand::Message(path.clone()), false);
@@ -106,7 +106,7 @@ impl Outline {
     }
 
     /// The paths into the message.
-    pub(crate) fn paths(&self) -> impl Iterator<Item = &FieldPath> {
+    pub fn paths(&self) -> impl Iterator<Item = &FieldPath> {
         self.reads.iter().filter_map(|read| match &read.operand {
             Operand::Message(path) => Some(path),
             Operand::Item(_) => None,
@@ -116,7 +116,7 @@ impl Outline {
 
 impl Operand {
     /// Whether a message or an item can lack the value.
-    pub(crate) fn can_be_missing(&self) -> bool {
+    pub fn can_be_missing(&self) -> bool {
         match self {
             Self::Message(path) => path.can_be_missing(),
             Self::Item(path) => !path.is_index(),

@@ -3,10 +3,10 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use chrono::{SecondsFormat, TimeDelta};
+use jetsink_base::json;
 
 use super::error::Failure;
 use super::value::Value;
-use crate::base::json;
 
 /// `None` for an optional without a value, which counts as a missing value.
 pub(super) fn result_to_json(value: Value<'_>) -> Result<Option<String>, Failure> {

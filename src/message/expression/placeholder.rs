@@ -4,11 +4,12 @@
 //! Strings also carry GraphQL, JSON and the templates of other programs. So a brace is text unless
 //! a field of the message or a call follows it.
 
+use jetsink_base::clock::Timestamp;
+use jetsink_base::text::typos;
+
 use super::error::Mistake;
 use super::functions;
-use crate::base::clock::Timestamp;
-use crate::base::text::typos;
-use crate::message::record::{FieldPath, PathError, closing_brace, identifier};
+use crate::record::{FieldPath, PathError, closing_brace, identifier};
 
 /// What can follow a field within an expression.
 const OPERATORS: [&str; 15] = [

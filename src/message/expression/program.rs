@@ -13,8 +13,8 @@ use super::outline::Outline;
 use super::text::Text;
 use super::tree::Node;
 use super::value::Value;
-use crate::message::envelope::Body;
-use crate::message::record::{Absent, FieldPath, JsonBody, PathValue, Record, TextType};
+use crate::envelope::Body;
+use crate::record::{Absent, FieldPath, JsonBody, PathValue, Record, TextType};
 
 /// A checked expression that is more than a field path.
 pub(super) struct Program {

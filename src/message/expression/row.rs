@@ -12,11 +12,11 @@ use super::item::{Item, ItemPath};
 use super::outline::{Operand, Outline};
 use super::program::{Program, Scope};
 use super::{ExpressionError, Failure, find, output, path_to_json};
-use crate::message::record::{FieldPath, JsonBody, Record};
+use crate::record::{FieldPath, JsonBody, Record};
 
 /// A checked expression for one row.
 #[derive(Clone)]
-pub(crate) struct RowExpression {
+pub struct RowExpression {
     text: String,
     form: Form,
 }
@@ -30,7 +30,7 @@ enum Form {
 
 /// An expression that has read what it needs of one message, so that an item costs no further scan
 /// of the payload. All items share the limit of steps.
-pub(crate) struct Evaluation<'expression>(Prepared<'expression>);
+pub struct Evaluation<'expression>(Prepared<'expression>);
 
 enum Prepared<'expression> {
     Value(Result<Option<String>, Failure>),
@@ -40,7 +40,7 @@ enum Prepared<'expression> {
 
 impl RowExpression {
     /// Checks and compiles an expression.
-    pub(crate) fn parse(text: &str) -> Result<Self, ExpressionError> {
+    pub fn parse(text: &str) -> Result<Self, ExpressionError> {
         let form = if let Ok(path) = FieldPath::parse(text.trim()) {
             Form::Path(path)
         } else if let Some(path) = ItemPath::parse(text.trim()) {
@@ -55,7 +55,7 @@ impl RowExpression {
     }
 
     /// The field path, if the expression is nothing else.
-    pub(crate) const fn as_path(&self) -> Option<&FieldPath> {
+    pub const fn as_path(&self) -> Option<&FieldPath> {
         match &self.form {
             Form::Path(path) => Some(path),
             Form::Item(_) | Form::Program(_) => None,
@@ -63,26 +63,26 @@ impl RowExpression {
     }
 
     /// Whether it is the path `payload` and nothing else.
-    pub(crate) fn is_whole_payload(&self) -> bool {
+    pub fn is_whole_payload(&self) -> bool {
         self.as_path()
             .is_some_and(|path| path.reads_body() && !path.is_within_payload())
     }
 
     /// Whether it is the path `payload` or `item`, and nothing else.
-    pub(crate) fn is_whole_content(&self) -> bool {
+    pub fn is_whole_content(&self) -> bool {
         let steps = self.as_item_path().and_then(ItemPath::steps);
         self.is_whole_payload() || steps.is_some_and(<[_]>::is_empty)
     }
 
     /// The path into the item, if the expression is nothing else.
-    pub(crate) const fn as_item_path(&self) -> Option<&ItemPath> {
+    pub const fn as_item_path(&self) -> Option<&ItemPath> {
         match &self.form {
             Form::Item(path) => Some(path),
             Form::Path(_) | Form::Program(_) => None,
         }
     }
 
-    pub(crate) fn outline(&self) -> Outline {
+    pub fn outline(&self) -> Outline {
         match &self.form {
             Form::Path(path) => Outline::of_paths([path]),
             Form::Item(path) => {
@@ -95,7 +95,7 @@ impl RowExpression {
     }
 
     /// Whether it reads `item` or `item_index`.
-    pub(crate) fn reads_item(&self) -> bool {
+    pub fn reads_item(&self) -> bool {
         match &self.form {
             Form::Path(_) => false,
             Form::Item(_) => true,
@@ -104,7 +104,7 @@ impl RowExpression {
     }
 
     /// Whether it reads a field path for which `test` holds.
-    pub(crate) fn reads(&self, test: impl Fn(&FieldPath) -> bool) -> bool {
+    pub fn reads(&self, test: impl Fn(&FieldPath) -> bool) -> bool {
         match &self.form {
             Form::Path(path) => test(path),
             Form::Item(_) => false,
@@ -113,7 +113,7 @@ impl RowExpression {
     }
 
     /// Reads the values that the items of this message share.
-    pub(crate) fn prepare<'a>(&self, record: &'a Record, body: &JsonBody<'a>) -> Evaluation<'_> {
+    pub fn prepare<'a>(&self, record: &'a Record, body: &JsonBody<'a>) -> Evaluation<'_> {
         Evaluation(match &self.form {
             Form::Path(path) => Prepared::Value(find(path, record, body).map(|found| {
                 found.map(|value| path_to_json(value, path.text_type()).into_owned())
@@ -129,10 +129,7 @@ impl RowExpression {
 impl Evaluation<'_> {
     /// The result as JSON. `None` for a bare path whose value is missing, and for an empty
     /// optional.
-    pub(crate) fn json<'a>(
-        &mut self,
-        item: Option<Item<'a>>,
-    ) -> Result<Option<Cow<'a, str>>, Failure> {
+    pub fn json<'a>(&mut self, item: Option<Item<'a>>) -> Result<Option<Cow<'a, str>>, Failure> {
         match &mut self.0 {
             Prepared::Value(value) => value.clone().map(|json| json.map(Cow::from)),
             Prepared::Item(path) => Ok(item.and_then(|item| path.find(item))),

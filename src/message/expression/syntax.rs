@@ -8,7 +8,7 @@ use cel::common::ast::{CallExpr, Expr, LiteralValue, SourceInfo, operators};
 use cel::parser::{ParseErrors, Parser};
 
 use super::error::{ExpressionError, Mistake, Position};
-use crate::message::record::child_path;
+use crate::record::child_path;
 
 pub(super) const MAX_BYTES: usize = 4096;
 /// Parser and evaluator are recursive. Without optimisation, this many levels fit their stacks.

@@ -5,7 +5,7 @@ mod placeholders;
 use proptest::prelude::{ProptestConfig, proptest};
 
 use super::*;
-use crate::testing::builders::envelope;
+use crate::envelope::builder::envelope;
 
 const ORDER: &str = r#"{"id":17,"total":119.90,"status":"paid","note":null,"big":18446744073709551615,
     "huge":123456789012345678901,"ms":1700000000123,"odd key":true,"card":"CANARY",

@@ -4,11 +4,11 @@ use std::cmp::Ordering;
 use std::rc::Rc;
 
 use chrono::{DateTime, TimeDelta, Utc};
+use jetsink_base::json::{self, Members};
 
 use super::error::Failure;
 use super::meter::{Meter, steps_of_bytes};
 use super::text::Text;
-use crate::base::json::{self, Members};
 
 #[derive(Clone, Debug)]
 pub(super) enum Value<'a> {

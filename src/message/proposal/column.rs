@@ -2,23 +2,24 @@
 
 use std::fmt;
 
+use jetsink_base::value::ColumnOptions;
+
 use super::names::{toml_key, toml_string};
-use crate::base::value::ColumnOptions;
 
 /// An entry for the setting `columns`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ProposedColumn {
-    pub(crate) name: String,
+pub struct ProposedColumn {
+    pub name: String,
     /// The field path or expression of its value.
-    pub(crate) from: String,
-    pub(crate) options: ColumnOptions,
+    pub from: String,
+    pub options: ColumnOptions,
     /// What the user should know about the values, such as `in 3 of 10`.
-    pub(crate) remark: Option<String>,
+    pub remark: Option<String>,
 }
 
 /// Where the user writes a column.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum ColumnSyntax<'a> {
+pub enum ColumnSyntax<'a> {
     Toml,
     /// `key` is the column's whole key for `--set`, such as `sink.TYPE.columns.total`.
     Flags {
@@ -33,7 +34,7 @@ enum OptionValue {
 }
 
 impl ProposedColumn {
-    pub(crate) fn new(name: &str, from: &str, options: ColumnOptions) -> Self {
+    pub fn new(name: &str, from: &str, options: ColumnOptions) -> Self {
         Self {
             name: name.to_owned(),
             from: from.to_owned(),
@@ -43,7 +44,7 @@ impl ProposedColumn {
     }
 
     /// Returns the value of its entry in `columns`.
-    pub(crate) fn value(&self) -> toml::Value {
+    pub fn value(&self) -> toml::Value {
         let mut table = toml::Table::new();
         let data_type = self.options.data_type.as_ref();
         table.extend(data_type.map(|name| ("type".to_owned(), name.to_string().into())));
@@ -62,7 +63,7 @@ impl ProposedColumn {
     }
 
     /// Returns a key of TOML with its value, or else the long name of each flag with its value.
-    pub(crate) fn print(&self, syntax: ColumnSyntax<'_>) -> Vec<(String, String)> {
+    pub fn print(&self, syntax: ColumnSyntax<'_>) -> Vec<(String, String)> {
         let Self { name, from, .. } = self;
         let data_type = self.options.data_type.as_ref();
         let options = self.options_beside_type().into_iter();
@@ -133,9 +134,10 @@ impl fmt::Display for ProposedColumn {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_base::time::Unit;
+    use jetsink_base::value::DataType;
+
     use super::*;
-    use crate::base::time::Unit;
-    use crate::base::value::DataType;
 
     #[test]
     fn a_column_has_the_same_options_in_a_file_and_as_flags() {

@@ -1,11 +1,11 @@
 //! The names of the columns that jetsink proposes for the fields of messages.
 
-use crate::base::text::on_one_line;
+use jetsink_base::text::on_one_line;
 
 /// PostgreSQL cuts names at 63 bytes. This leaves room for a number.
 const MAX_NAME_BYTES: usize = 56;
 /// The columns that jetsink adds.
-pub(crate) const RESERVED: [&str; 5] = [
+pub const RESERVED: [&str; 5] = [
     "stream",
     "stream_sequence",
     "timestamp",
@@ -14,14 +14,14 @@ pub(crate) const RESERVED: [&str; 5] = [
 ];
 
 /// Whether PostgreSQL, InnoDB or one of jetsink's temporary tables uses this name itself.
-pub(crate) fn is_system_column(name: &str) -> bool {
+pub fn is_system_column(name: &str) -> bool {
     const POSTGRES: [&str; 6] = ["cmax", "cmin", "ctid", "tableoid", "xmax", "xmin"];
     const INNODB: [&str; 4] = ["db_roll_ptr", "db_row_id", "db_trx_id", "fts_doc_id"];
     POSTGRES.contains(&name) || INNODB.contains(&name) || name.starts_with("jetsink_")
 }
 
 /// False for keys that are probably data, such as e-mail addresses, numbers and UUIDs.
-pub(crate) fn is_field_name(key: &str) -> bool {
+pub fn is_field_name(key: &str) -> bool {
     const MAX_BYTES: usize = 64;
     const MAX_DIGITS: usize = 4;
     let name = key.trim_start_matches(['@', '$', '_']);
@@ -34,7 +34,7 @@ pub(crate) fn is_field_name(key: &str) -> bool {
 }
 
 /// A string of TOML, with escapes if it has characters that a terminal would hide or obey.
-pub(crate) fn toml_string(text: &str) -> String {
+pub fn toml_string(text: &str) -> String {
     if on_one_line(text) == text {
         return toml::Value::from(text).to_string();
     }
@@ -47,7 +47,7 @@ pub(crate) fn toml_string(text: &str) -> String {
 }
 
 /// `base`, cut to a length that every database takes, and with a number if that name is taken.
-pub(crate) fn numbered(mut base: String, is_taken: impl Fn(&str) -> bool) -> String {
+pub fn numbered(mut base: String, is_taken: impl Fn(&str) -> bool) -> String {
     while base.len() > MAX_NAME_BYTES {
         base.pop();
     }
@@ -60,7 +60,7 @@ pub(crate) fn numbered(mut base: String, is_taken: impl Fn(&str) -> bool) -> Str
     name
 }
 
-pub(crate) fn toml_key(name: &str) -> String {
+pub fn toml_key(name: &str) -> String {
     let is_bare = |sign: char| sign.is_ascii_alphanumeric() || sign == '_';
     if name.chars().all(is_bare) {
         name.to_owned()
@@ -70,7 +70,7 @@ pub(crate) fn toml_key(name: &str) -> String {
 }
 
 /// `placedAt` and `Placed-At` as `placed_at`. The letters of every script stay.
-pub(crate) fn snake_case(name: &str) -> String {
+pub fn snake_case(name: &str) -> String {
     let mut words = String::new();
     let mut previous = '_';
     for sign in name.chars() {
@@ -88,7 +88,7 @@ pub(crate) fn snake_case(name: &str) -> String {
 }
 
 /// Returns a name that can follow a colon in a statement: one word that begins with a letter.
-pub(crate) fn parameter_name(column: &str) -> String {
+pub fn parameter_name(column: &str) -> String {
     let name = snake_case(column);
     if name.starts_with(char::is_alphabetic) {
         name
@@ -98,13 +98,13 @@ pub(crate) fn parameter_name(column: &str) -> String {
 }
 
 /// Normalizes a name, so that `AlbumId`, `album_id` and `albumid` are equal.
-pub(crate) fn letters_of(name: &str) -> String {
+pub fn letters_of(name: &str) -> String {
     snake_case(name).replace('_', "")
 }
 
 /// Returns the column of each field in a replica. An exact name wins over another spelling, and no
 /// two fields share a column.
-pub(crate) fn columns_of_fields<'a>(fields: &[&str], columns: &[&'a str]) -> Vec<Option<&'a str>> {
+pub fn columns_of_fields<'a>(fields: &[&str], columns: &[&'a str]) -> Vec<Option<&'a str>> {
     let exact = |field: &&str| columns.iter().copied().find(|name| name == field);
     let mut found: Vec<_> = fields.iter().map(exact).collect();
     let mut free: Vec<_> = columns

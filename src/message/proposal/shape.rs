@@ -1,11 +1,12 @@
 //! The narrowest type that holds all values which a field has had.
 
+use jetsink_base::clock::Timestamp;
+use jetsink_base::json;
+use jetsink_base::text::is_uuid;
+use jetsink_base::time::{Unit, WrittenTime};
+use jetsink_base::value::{ColumnOptions, DataType};
+
 use super::measurement::is_measurement;
-use crate::base::clock::Timestamp;
-use crate::base::json;
-use crate::base::text::is_uuid;
-use crate::base::time::{Unit, WrittenTime};
-use crate::base::value::{ColumnOptions, DataType};
 
 /// The units in which a number can be a time.
 const UNITS: [Unit; 4] = [Unit::S, Unit::Ms, Unit::Us, Unit::Ns];
@@ -31,7 +32,7 @@ const ID_ENDINGS: [&str; 10] = [
 
 /// What the values of a field have in common.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Shape {
+pub struct Shape {
     /// `None` while all values were null, or empty arrays.
     data_type: Option<DataType>,
     arrays: usize,
@@ -71,7 +72,7 @@ enum UnixTime {
 
 impl Shape {
     /// Adds a value that is written as JSON.
-    pub(crate) fn add(&mut self, json: &str, stored_at: Timestamp) {
+    pub fn add(&mut self, json: &str, stored_at: Timestamp) {
         match json {
             "null" => {}
             "\"\"" => self.empty_strings += 1,
@@ -106,18 +107,18 @@ impl Shape {
     }
 
     /// The format of its times, if some of them have no zone.
-    pub(crate) fn local_time_format(&self) -> Option<&'static str> {
+    pub fn local_time_format(&self) -> Option<&'static str> {
         let is_time = self.data_type() == DataType::Timestamp;
         self.local_time_format.filter(|_| is_time)
     }
 
     /// Whether a field of this name needs a float, although its values have been whole so far.
-    pub(crate) fn is_whole_measurement(&self, name: &str) -> bool {
+    pub fn is_whole_measurement(&self, name: &str) -> bool {
         self.data_type() == DataType::Integer && !self.exceeds_float() && is_measurement(name)
     }
 
     /// What a person should know about a type that the values leave in doubt.
-    pub(crate) fn remark(&self) -> Option<&'static str> {
+    pub fn remark(&self) -> Option<&'static str> {
         let is_always = |count| count > 0 && count == self.scalars + self.arrays;
         if self.data_type.is_none() {
             Some("always empty")
@@ -131,7 +132,7 @@ impl Shape {
     }
 
     /// The options of a column for this field. `name` is in snake case.
-    pub(crate) fn options(&self, name: &str) -> ColumnOptions {
+    pub fn options(&self, name: &str) -> ColumnOptions {
         if self.is_whole_measurement(name) {
             return self.options_with(name, &DataType::Float);
         }
@@ -139,7 +140,7 @@ impl Shape {
     }
 
     /// The type of the values as they are written. A time since 1970 is a number.
-    pub(crate) fn data_type(&self) -> DataType {
+    pub fn data_type(&self) -> DataType {
         let element = match self.data_type.clone() {
             Some(DataType::Float) if self.longest.of_integer > FLOAT_DIGITS => DataType::Text,
             Some(DataType::Decimal(_)) if self.exceeds_default_decimal() => DataType::Text,
@@ -153,31 +154,31 @@ impl Shape {
     }
 
     /// The unit, if a field of this name with these numbers is a time since 1970.
-    pub(crate) fn unit(&self, name: &str) -> Option<Unit> {
+    pub fn unit(&self, name: &str) -> Option<Unit> {
         self.unix_time.unit(name).filter(|_| self.arrays == 0)
     }
 
     /// Whether a number has more digits than a float is sure to keep.
-    pub(crate) const fn exceeds_float(&self) -> bool {
+    pub const fn exceeds_float(&self) -> bool {
         self.longest.significant > FLOAT_DIGITS
     }
 
     /// Whether a number has more digits than a `decimal` without a size has in some sinks.
-    pub(crate) const fn exceeds_default_decimal(&self) -> bool {
+    pub const fn exceeds_default_decimal(&self) -> bool {
         self.longest.whole > DECIMAL_DIGITS.0 || self.longest.fraction > DECIMAL_DIGITS.1
     }
 
-    pub(crate) const fn has_empty_strings(&self) -> bool {
+    pub const fn has_empty_strings(&self) -> bool {
         self.empty_strings > 0
     }
 
     /// Whether a column of this type would refuse the empty strings among the values.
-    pub(crate) const fn needs_empty_is_null(&self, data_type: &DataType) -> bool {
+    pub const fn needs_empty_is_null(&self, data_type: &DataType) -> bool {
         self.has_empty_strings() && !matches!(data_type, DataType::Text | DataType::Json)
     }
 
     /// The options with another type for these values.
-    pub(crate) fn options_with(&self, name: &str, data_type: &DataType) -> ColumnOptions {
+    pub fn options_with(&self, name: &str, data_type: &DataType) -> ColumnOptions {
         let unit = self.unit(name);
         ColumnOptions {
             data_type: Some(unit.map_or_else(|| data_type.clone(), |_| DataType::Timestamp)),
@@ -318,7 +319,7 @@ fn local_time_format(text: &str) -> Option<&'static str> {
 }
 
 /// The options for a type that a schema gives. Such messages have their bytes in base64.
-pub(crate) fn declared_options(data_type: &DataType) -> ColumnOptions {
+pub fn declared_options(data_type: &DataType) -> ColumnOptions {
     let has_bytes = *data_type == DataType::Bytes
         || matches!(data_type, DataType::Array(element) if **element == DataType::Bytes);
     let options = if has_bytes {

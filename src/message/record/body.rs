@@ -5,8 +5,8 @@ use std::borrow::Cow;
 use std::cell::OnceCell;
 use std::sync::OnceLock;
 
-use crate::base::json::{self, Members};
-use crate::base::position::Position;
+use jetsink_base::json::{self, Members};
+use jetsink_base::position::Position;
 
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
@@ -50,7 +50,7 @@ struct Span {
 
 /// A view of a body and its [`ParseCache`]. A body with a byte order mark is not JSON, unless the
 /// view [skips the mark](Self::skipping_byte_order_mark).
-pub(crate) struct JsonBody<'a> {
+pub struct JsonBody<'a> {
     bytes: &'a [u8],
     cache: Cow<'a, ParseCache>,
     /// Stands in for the index of an object that has none, so that many paths scan it only once.
@@ -59,13 +59,13 @@ pub(crate) struct JsonBody<'a> {
 
 impl<'a> JsonBody<'a> {
     /// A body that belongs to no [`Record`](super::Record). What the view learns ends with it.
-    pub(crate) fn new(bytes: &'a [u8]) -> Self {
+    pub fn new(bytes: &'a [u8]) -> Self {
         Self::with_validity(bytes, None)
     }
 
     /// As [`new`](Self::new), for a copy of a body. `is_json` is the [`validity`](Self::validity)
     /// of a view of the original that skips the byte order mark.
-    pub(crate) fn with_validity(bytes: &'a [u8], is_json: Option<bool>) -> Self {
+    pub fn with_validity(bytes: &'a [u8], is_json: Option<bool>) -> Self {
         let cache = ParseCache {
             is_json: is_json.map_or_else(OnceLock::new, OnceLock::from),
             index: OnceLock::new(),
@@ -87,7 +87,7 @@ impl<'a> JsonBody<'a> {
     }
 
     /// The body without a leading byte order mark. Call it once: a second mark is not skipped.
-    pub(crate) fn skipping_byte_order_mark(self) -> Self {
+    pub fn skipping_byte_order_mark(self) -> Self {
         let unmarked = self.bytes.strip_prefix(BYTE_ORDER_MARK);
         Self {
             bytes: unmarked.unwrap_or(self.bytes),
@@ -95,12 +95,12 @@ impl<'a> JsonBody<'a> {
         }
     }
 
-    pub(crate) const fn bytes(&self) -> &'a [u8] {
+    pub const fn bytes(&self) -> &'a [u8] {
         self.bytes
     }
 
     /// Whether the body is strict JSON, if that is known without parsing it.
-    pub(crate) fn validity(&self) -> Option<bool> {
+    pub fn validity(&self) -> Option<bool> {
         if self.bytes.starts_with(BYTE_ORDER_MARK) {
             return Some(false);
         }
@@ -108,12 +108,12 @@ impl<'a> JsonBody<'a> {
     }
 
     /// Whether the body is strict JSON.
-    pub(crate) fn is_json(&self) -> bool {
+    pub fn is_json(&self) -> bool {
         self.validity().unwrap_or_else(|| self.parse().is_some())
     }
 
     /// The JSON text without the white space around it; `None` if the body is not strict JSON.
-    pub(crate) fn text(&self) -> Option<&'a str> {
+    pub fn text(&self) -> Option<&'a str> {
         match self.validity() {
             // Safe code cannot remember that bytes are UTF-8. Checking is cheap beside parsing.
             Some(true) => simdutf8::basic::from_utf8(self.bytes.trim_ascii()).ok(),
@@ -123,12 +123,12 @@ impl<'a> JsonBody<'a> {
     }
 
     /// Why [`text`](Self::text) is `None`.
-    pub(crate) fn why_not_json(&self) -> String {
+    pub fn why_not_json(&self) -> String {
         json::why_not_strict(self.bytes)
     }
 
     /// Where the body stops being JSON.
-    pub(crate) fn fault_position(&self) -> Option<Position> {
+    pub fn fault_position(&self) -> Option<Position> {
         json::fault_offset(self.bytes).map(Position::Byte)
     }
 

@@ -2,22 +2,22 @@
 
 use std::fmt;
 
-use crate::base::value::DataType;
+use jetsink_base::value::DataType;
 
 /// It stays with the record beside its body, so that no step of a rule can remove it.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct Change {
-    pub(crate) kind: ChangeKind,
-    pub(crate) spelling: Spelling,
+pub struct Change {
+    pub kind: ChangeKind,
+    pub spelling: Spelling,
     /// The top-level fields whose `null` in the body does not stand for SQL's NULL.
-    pub(crate) special_nulls: Vec<(String, SpecialNull)>,
-    pub(crate) doubt: Option<Doubt>,
+    pub special_nulls: Vec<(String, SpecialNull)>,
+    pub doubt: Option<Doubt>,
 }
 
 /// What an event of PostgreSQL can misstate if its table lacks `REPLICA IDENTITY FULL`. Only the
 /// stored row tells whether it does.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Doubt {
+pub enum Doubt {
     /// An update without `before` has null in these fields. Debezium also sends that for a long
     /// array that is unchanged.
     Nulls(Vec<String>),
@@ -28,7 +28,7 @@ pub(crate) enum Doubt {
 
 /// What a message does to the rows of a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ChangeKind {
+pub enum ChangeKind {
     /// The body is the new row of its key.
     Row,
     /// The body is a row from a snapshot of the whole source table.
@@ -41,7 +41,7 @@ pub(crate) enum ChangeKind {
 
 /// How the values of the body are written.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) enum Spelling {
+pub enum Spelling {
     /// As in any other message.
     Plain,
     /// Converted by the schema of a Debezium event, which gives these types to its fields.
@@ -52,7 +52,7 @@ pub(crate) enum Spelling {
 
 /// What the source has in a field that is `null` in the body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum SpecialNull {
+pub enum SpecialNull {
     /// The JSON document `null`.
     JsonNull,
     /// A long value that the update has not changed, and that the event therefore lacks. Only a
@@ -62,11 +62,11 @@ pub(crate) enum SpecialNull {
 
 /// The name of a column of the source, cut and escaped for an error or the log.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct FieldName(String);
+pub struct FieldName(String);
 
 impl Change {
     /// A change whose body has no special values.
-    pub(crate) const fn plain(kind: ChangeKind) -> Self {
+    pub const fn plain(kind: ChangeKind) -> Self {
         Self {
             kind,
             spelling: Spelling::Plain,
@@ -76,12 +76,12 @@ impl Change {
     }
 
     /// Whether the message removes rows, so that its body is not a row.
-    pub(crate) const fn is_delete(&self) -> bool {
+    pub const fn is_delete(&self) -> bool {
         matches!(self.kind, ChangeKind::Delete | ChangeKind::Truncate)
     }
 
     /// The type of a top-level field, if the event has a schema. Bytes are written in base64.
-    pub(crate) fn field_type(&self, name: &str) -> Option<&DataType> {
+    pub fn field_type(&self, name: &str) -> Option<&DataType> {
         let Spelling::Converted(types) = &self.spelling else {
             return None;
         };
@@ -89,13 +89,13 @@ impl Change {
         Some(data_type)
     }
 
-    pub(crate) fn special_null(&self, name: &str) -> Option<SpecialNull> {
+    pub fn special_null(&self, name: &str) -> Option<SpecialNull> {
         let (_, meaning) = self.special_nulls.iter().find(|(field, _)| field == name)?;
         Some(*meaning)
     }
 
     /// The fields for which Debezium has sent its placeholder.
-    pub(crate) fn unchanged_fields(&self) -> impl Iterator<Item = &str> {
+    pub fn unchanged_fields(&self) -> impl Iterator<Item = &str> {
         let nulls = self.special_nulls.iter();
         nulls
             .filter(|(_, meaning)| *meaning == SpecialNull::Unchanged)
@@ -103,7 +103,7 @@ impl Change {
     }
 
     /// Notes that the field `target` now has the value of the field `source` of `original`.
-    pub(crate) fn note_copy(&mut self, target: &str, original: &Self, source: &str) {
+    pub fn note_copy(&mut self, target: &str, original: &Self, source: &str) {
         let meaning = original.special_null(source);
         self.special_nulls.retain(|(field, _)| field != target);
         self.special_nulls
@@ -128,7 +128,7 @@ impl FieldName {
     /// The longest name of a column in MySQL, and one more than in PostgreSQL.
     const MAX_CHARACTERS: usize = 64;
 
-    pub(crate) fn new(name: &str) -> Self {
+    pub fn new(name: &str) -> Self {
         let shown = name.chars().take(Self::MAX_CHARACTERS);
         Self(shown.flat_map(char::escape_debug).collect())
     }

@@ -5,7 +5,7 @@ use std::fmt;
 use bytes::Bytes;
 
 use super::Change;
-use crate::message::envelope::{Envelope, Headers};
+use crate::envelope::{Envelope, Headers};
 
 /// Other headers, another body, or both. A change is nothing else, so the subject and the identity
 /// of a message always stay.
@@ -16,22 +16,22 @@ pub struct Content {
     /// `None`: it stays.
     pub payload: Option<Bytes>,
     /// How many Protobuf fields the new body lacks because the schema does not have them.
-    pub(crate) unknown_fields: usize,
+    pub unknown_fields: usize,
     /// The new body is known to be strict JSON, so that it need not be parsed again.
-    pub(crate) is_json: bool,
+    pub is_json: bool,
     /// The new body is the value of a rule's `payload` expression.
-    pub(crate) is_computed: bool,
+    pub is_computed: bool,
     /// The new body is an encrypted envelope.
-    pub(crate) is_encrypted: bool,
+    pub is_encrypted: bool,
     /// No transform had a part in the change.
-    pub(crate) is_untransformed: bool,
+    pub is_untransformed: bool,
     /// What the transform knows about the message as the change of a row.
-    pub(crate) change: Option<Box<Change>>,
+    pub change: Option<Box<Change>>,
 }
 
 impl Content {
     /// No change yet, for a message that only encryption changes.
-    pub(crate) fn untransformed() -> Self {
+    pub fn untransformed() -> Self {
         Self {
             is_untransformed: true,
             ..Self::default()
@@ -39,7 +39,7 @@ impl Content {
     }
 
     /// Exchanges these parts with those of the envelope. A second call undoes it.
-    pub(crate) const fn swap(&mut self, envelope: &mut Envelope) {
+    pub const fn swap(&mut self, envelope: &mut Envelope) {
         if let Some(headers) = &mut self.headers {
             std::mem::swap(headers, &mut envelope.headers);
         }

@@ -1,9 +1,8 @@
 //! Reads a time that a publisher has written, for a template such as `{payload.at:%Y-%m-%d}`.
 
+use jetsink_base::time::{Unit, WrittenTime};
 use jiff::fmt::strtime::{self, BrokenDownTime};
 use jiff::tz::{Offset, TimeZone};
-
-use crate::base::time::{Unit, WrittenTime};
 
 /// The time in UTC, by a format of strftime. `None` if the text is no time.
 pub(crate) fn reformat(text: &str, format: &str) -> Option<String> {

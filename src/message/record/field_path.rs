@@ -5,6 +5,7 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use jetsink_base::{json, text};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -13,9 +14,7 @@ use super::body::JsonBody;
 use super::line::RecordEncoder;
 use super::payload::{PayloadMode, RecordContent};
 use super::value_type::ValueType;
-use crate::base::json;
-use crate::base::text;
-use crate::message::envelope::{Body, Envelope};
+use crate::envelope::{Body, Envelope};
 
 /// A path to one value of a message, such as `subject`, `headers["Trace-Id"]` or `payload.order.id`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,7 +24,7 @@ pub struct FieldPath {
 }
 
 /// The value at a path.
-pub(crate) enum PathValue<'a> {
+pub enum PathValue<'a> {
     /// Text without a JSON type, such as a subject or a header.
     Text(Cow<'a, str>),
     /// A value within a JSON document, as it is written.
@@ -151,14 +150,14 @@ enum Document {
 
 /// One step into a JSON document.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Step {
+pub enum Step {
     Field(String),
     Item(usize),
 }
 
 impl FieldPath {
     /// Whether the value depends on this header, in any letter case.
-    pub(crate) fn reads_header(&self, name: &str) -> bool {
+    pub fn reads_header(&self, name: &str) -> bool {
         matches!(&self.target, Target::Header(own) if own.eq_ignore_ascii_case(name))
             || matches!(self.target, Target::Headers)
     }
@@ -193,32 +192,32 @@ impl FieldPath {
     }
 
     /// Whether this is a value within the JSON of the payload.
-    pub(crate) const fn is_within_payload(&self) -> bool {
+    pub const fn is_within_payload(&self) -> bool {
         matches!(self.target, Target::Within(Document::Payload, _))
     }
 
     /// Whether this is the payload, or a value within it.
-    pub(crate) const fn reads_body(&self) -> bool {
+    pub const fn reads_body(&self) -> bool {
         self.is_within_payload() || matches!(self.target, Target::Body)
     }
 
     /// Whether this is a field of the payload, which must then be an object.
-    pub(crate) fn needs_object(&self) -> bool {
+    pub fn needs_object(&self) -> bool {
         matches!(&self.target, Target::Within(Document::Payload, steps) if matches!(steps.first(), Some(Step::Field(_))))
     }
 
     /// Whether all messages of one subject have the same value here.
-    pub(crate) const fn follows_from_subject(&self) -> bool {
+    pub const fn follows_from_subject(&self) -> bool {
         matches!(self.target, Target::Token(_) | Target::Stream) || self.identifies_subject()
     }
 
     /// Whether two subjects of a key-value bucket never have the same value here.
-    pub(crate) const fn identifies_subject(&self) -> bool {
+    pub const fn identifies_subject(&self) -> bool {
         matches!(self.target, Target::Subject | Target::KvKey)
     }
 
     /// Whether two messages never have the same value here.
-    pub(crate) const fn identifies_message(&self) -> bool {
+    pub const fn identifies_message(&self) -> bool {
         matches!(
             self.target,
             Target::StreamSequence | Target::IdempotencyKey | Target::MessageId | Target::Timestamp
@@ -226,7 +225,7 @@ impl FieldPath {
     }
 
     /// The steps into the JSON of the payload, if this is a value within it.
-    pub(crate) fn payload_steps(&self) -> Option<&[Step]> {
+    pub fn payload_steps(&self) -> Option<&[Step]> {
         let Target::Within(Document::Payload, steps) = &self.target else {
             return None;
         };
@@ -234,7 +233,7 @@ impl FieldPath {
     }
 
     /// The name of the top-level field of the payload, if this is that field as a whole.
-    pub(crate) fn as_top_level_field(&self) -> Option<&str> {
+    pub fn as_top_level_field(&self) -> Option<&str> {
         match self.payload_steps()? {
             [Step::Field(name)] => Some(name),
             _ => None,
@@ -242,7 +241,7 @@ impl FieldPath {
     }
 
     /// The name of the top-level field of the payload that has this value, at any depth.
-    pub(crate) fn enclosing_field(&self) -> Option<&str> {
+    pub fn enclosing_field(&self) -> Option<&str> {
         match self.payload_steps()?.first()? {
             Step::Field(name) => Some(name),
             Step::Item(_) => None,
@@ -250,7 +249,7 @@ impl FieldPath {
     }
 
     /// Whether the value depends on this top-level field of the payload.
-    pub(crate) fn depends_on_field(&self, name: &str) -> bool {
+    pub fn depends_on_field(&self, name: &str) -> bool {
         matches!(self.target, Target::Body) || self.enclosing_field() == Some(name)
     }
 
@@ -269,7 +268,7 @@ impl FieldPath {
     }
 
     /// The type that every message has here, if it has the value.
-    pub(crate) fn value_type(&self) -> ValueType {
+    pub fn value_type(&self) -> ValueType {
         match (&self.target, self.text_type()) {
             (Target::Within(..), _) => ValueType::Unknown,
             (Target::Headers, _) => ValueType::Container,
@@ -316,12 +315,12 @@ impl FieldPath {
     /// Appends the value as text: a JSON string without its quotes, any other JSON as it is written, a time as RFC 3339.
     /// Returns false, and appends nothing, if the message has no such value or its value is `null`.
     #[must_use]
-    pub fn write(&self, record: &Record, out: &mut String) -> bool {
+    pub(crate) fn write(&self, record: &Record, out: &mut String) -> bool {
         self.write_with(record, &record.json_body(), out)
     }
 
     /// As [`write`](Self::write), for several paths that share a view of the payload.
-    pub(crate) fn write_with<'a>(
+    pub fn write_with<'a>(
         &self,
         envelope: &'a Envelope,
         body: &JsonBody<'a>,
@@ -338,11 +337,7 @@ impl FieldPath {
     }
 
     /// The value, if the message has it.
-    pub(crate) fn find<'a>(
-        &self,
-        envelope: &'a Envelope,
-        body: &JsonBody<'a>,
-    ) -> Option<PathValue<'a>> {
+    pub fn find<'a>(&self, envelope: &'a Envelope, body: &JsonBody<'a>) -> Option<PathValue<'a>> {
         let metadata = &envelope.metadata;
         let text: Option<Cow<'_, str>> = match &self.target {
             Target::Subject => Some(envelope.subject.as_str().into()),
@@ -489,7 +484,7 @@ pub(crate) fn identifier(text: &str) -> Option<(&str, &str)> {
 }
 
 /// The step with which the text begins: `.name`, `["name"]`, `['name']` or `[0]`. `None` if it begins with something else.
-pub(crate) fn step(text: &str) -> Result<Option<(Step, &str)>, PathError> {
+pub fn step(text: &str) -> Result<Option<(Step, &str)>, PathError> {
     if let Some(rest) = text.strip_prefix('.') {
         let (name, rest) = identifier(rest).ok_or(PathError::Syntax)?;
         // CEL reserves these words. In brackets they are names.
@@ -542,7 +537,7 @@ fn quoted(text: &str, quote: char) -> Option<(String, &str)> {
 }
 
 /// The value to which the steps lead in a JSON document.
-pub(crate) fn follow<'a>(json: &'a str, steps: &[Step]) -> Option<&'a str> {
+pub fn follow<'a>(json: &'a str, steps: &[Step]) -> Option<&'a str> {
     steps.iter().try_fold(json, |json, step| match step {
         Step::Field(name) => json::field(json, name),
         Step::Item(index) => json::item(json, *index),
@@ -550,7 +545,7 @@ pub(crate) fn follow<'a>(json: &'a str, steps: &[Step]) -> Option<&'a str> {
 }
 
 /// The path of a field within the object at the path `parent`.
-pub(crate) fn child_path(parent: &str, name: &str) -> String {
+pub fn child_path(parent: &str, name: &str) -> String {
     let dotted = format!(".{name}");
     if matches!(step(&dotted), Ok(Some((_, "")))) {
         format!("{parent}{dotted}")
@@ -565,8 +560,8 @@ mod tests {
     use proptest::prelude::{any, prop_assert_eq, proptest};
 
     use super::*;
-    use crate::message::envelope::{Metadata, SharedMetadata};
-    use crate::testing::builders::envelope;
+    use crate::envelope::builder::envelope;
+    use crate::envelope::{Metadata, SharedMetadata};
 
     fn value(path: &str, message: &Envelope) -> Option<String> {
         let mut text = String::new();

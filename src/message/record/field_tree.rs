@@ -3,19 +3,20 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use jetsink_base::json::Members;
+
 use super::PathStep;
-use crate::base::json::Members;
 
 /// The listed fields of one object.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct FieldTree {
+pub struct FieldTree {
     /// A path ends at the object, or indexes it as an array.
     is_whole: bool,
     fields: BTreeMap<String, Self>,
 }
 
 impl FieldTree {
-    pub(crate) fn add(&mut self, steps: &[PathStep]) {
+    pub fn add(&mut self, steps: &[PathStep]) {
         match steps.split_first() {
             Some((PathStep::Field(name), rest)) => {
                 self.fields.entry(name.clone()).or_default().add(rest);
@@ -24,18 +25,18 @@ impl FieldTree {
         }
     }
 
-    pub(crate) const fn is_whole(&self) -> bool {
+    pub const fn is_whole(&self) -> bool {
         self.is_whole
     }
 
     /// Returns whether it lists only some fields of the object, so that there can be others.
-    pub(crate) fn is_partial(&self) -> bool {
+    pub fn is_partial(&self) -> bool {
         !self.is_whole && !self.fields.is_empty()
     }
 
     /// Calls `visit` with the keys and the value of each unlisted field of the `object`, and of the
     /// partly listed objects in it. A field that is `null` does not count.
-    pub(crate) fn visit_others<'a>(
+    pub fn visit_others<'a>(
         &self,
         object: &'a str,
         visit: &mut impl FnMut(&[Cow<'a, str>], &'a str),

@@ -3,12 +3,13 @@
 
 use std::borrow::Cow;
 
-use crate::base::secret::names_credential;
-use crate::message::envelope::Headers;
+use jetsink_base::secret::names_credential;
+
+use crate::envelope::Headers;
 
 /// Which headers a destination gets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) enum HeaderFilter {
+pub enum HeaderFilter {
     #[default]
     All,
     /// Leaves out the names that look like those of credentials, unless they are `kept`.
@@ -17,13 +18,13 @@ pub(crate) enum HeaderFilter {
 
 impl HeaderFilter {
     /// The filter of a sink with these `keep_headers`.
-    pub(crate) fn keeping(names: &[String]) -> Self {
+    pub fn keeping(names: &[String]) -> Self {
         Self::WithoutCredentials {
             kept: names.to_vec(),
         }
     }
 
-    pub(crate) fn omits(&self, name: &str) -> bool {
+    pub fn omits(&self, name: &str) -> bool {
         match self {
             Self::All => false,
             Self::WithoutCredentials { kept } => {
@@ -32,7 +33,7 @@ impl HeaderFilter {
         }
     }
 
-    pub(crate) fn apply<'a>(&self, headers: &'a Headers) -> Cow<'a, Headers> {
+    pub fn apply<'a>(&self, headers: &'a Headers) -> Cow<'a, Headers> {
         if !headers.iter().any(|(name, _)| self.omits(name)) {
             return Cow::Borrowed(headers);
         }

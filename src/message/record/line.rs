@@ -6,38 +6,38 @@
 use std::collections::HashMap;
 
 use bytes::Bytes;
+use jetsink_base::json;
+use jetsink_disposition::Refusal;
 
 use super::Record;
 use super::body::JsonBody;
 use super::payload::{PayloadMode, PayloadWriter, RecordContent, write_base64};
 use super::spelling::{self, is_object_chunk, resembles_envelope};
 use super::time_text::TimeText;
-use crate::base::json;
-use crate::disposition::Refusal;
-use crate::message::envelope::{Body, Envelope, Headers, Metadata, Origin};
-use crate::message::record::HeaderFilter;
+use crate::envelope::{Body, Envelope, Headers, Metadata, Origin};
+use crate::record::HeaderFilter;
 
 /// Estimated size of a full record without subject, headers and payload.
-pub(crate) const BYTES_PER_RECORD: usize = 256;
+pub const BYTES_PER_RECORD: usize = 256;
 
 /// With more header lines than this, a map collects the lines of each name.
 const FEW_HEADERS: usize = 32;
 
 /// Encodes records, one line each.
 #[derive(Debug)]
-pub(crate) struct RecordEncoder {
+pub struct RecordEncoder {
     content: RecordContent,
     /// Whether a full record must let `restore` rebuild the exact payload.
     is_archive: bool,
     /// Chooses the headers of a full record.
-    pub(crate) header_filter: HeaderFilter,
+    pub header_filter: HeaderFilter,
     payload: PayloadWriter,
     time: TimeText,
     text: String,
 }
 
 impl RecordEncoder {
-    pub(crate) fn new(content: RecordContent, mode: PayloadMode) -> Self {
+    pub fn new(content: RecordContent, mode: PayloadMode) -> Self {
         Self {
             content,
             is_archive: false,
@@ -49,7 +49,7 @@ impl RecordEncoder {
     }
 
     /// An encoder for records that `restore` can read.
-    pub(crate) fn for_archive(content: RecordContent, mode: PayloadMode) -> Self {
+    pub fn for_archive(content: RecordContent, mode: PayloadMode) -> Self {
         Self {
             is_archive: true,
             ..Self::new(content, mode)
@@ -60,11 +60,7 @@ impl RecordEncoder {
     ///
     /// # Errors
     /// The payload is not allowed in a record. The buffer is unchanged.
-    pub(crate) fn write_record(
-        &mut self,
-        record: &Record,
-        out: &mut Vec<u8>,
-    ) -> Result<(), Refusal> {
+    pub fn write_record(&mut self, record: &Record, out: &mut Vec<u8>) -> Result<(), Refusal> {
         if self.content != RecordContent::Raw {
             return self.write(record, &record.json_body(), record.is_transformed(), out);
         }
@@ -77,16 +73,12 @@ impl RecordEncoder {
     }
 
     /// As [`write_record`](Self::write_record), for an envelope. Its body is parsed anew.
-    pub(crate) fn write_line(
-        &mut self,
-        envelope: &Envelope,
-        out: &mut Vec<u8>,
-    ) -> Result<(), Refusal> {
+    pub fn write_line(&mut self, envelope: &Envelope, out: &mut Vec<u8>) -> Result<(), Refusal> {
         self.write_line_with(envelope, &JsonBody::new(&envelope.payload), out)
     }
 
     /// As [`write_record`](Self::write_record), for an envelope and a view of its body.
-    pub(crate) fn write_line_with(
+    pub fn write_line_with(
         &mut self,
         envelope: &Envelope,
         body: &JsonBody<'_>,
@@ -119,11 +111,7 @@ impl RecordEncoder {
     ///
     /// # Errors
     /// As [`RecordEncoder::write_record`].
-    pub(crate) fn write_alone(
-        &mut self,
-        record: &Record,
-        out: &mut Vec<u8>,
-    ) -> Result<(), Refusal> {
+    pub fn write_alone(&mut self, record: &Record, out: &mut Vec<u8>) -> Result<(), Refusal> {
         match self.content {
             RecordContent::Full => self.write_record(record, out),
             RecordContent::Payload => self.payload.write_alone(record, out),
@@ -257,7 +245,7 @@ impl RecordEncoder {
     }
 
     /// Appends all headers as one JSON object.
-    pub(crate) fn write_headers(&mut self, headers: &Headers, out: &mut Vec<u8>) {
+    pub fn write_headers(&mut self, headers: &Headers, out: &mut Vec<u8>) {
         out.push(b'{');
         if headers.len() <= FEW_HEADERS {
             let mut first = true;
@@ -387,16 +375,10 @@ fn write_omitted(envelope: &Envelope, out: &mut Vec<u8>) {
 
 #[cfg(test)]
 mod tests {
-    use proptest::prelude::{Just, Strategy, any, prop, prop_assert, proptest};
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::base::clock::Timestamp;
-    use crate::base::reason::ReasonCode;
-    use crate::delivery::{Gate as _, Verdict};
-    use crate::stages::metadata::{MetadataSettings, SecurityLabelSettings};
-    use crate::stages::{Gate, GateSettings, SizeLimits};
-    use crate::testing::builders::envelope;
+    use crate::envelope::builder::envelope;
 
     fn line(envelope: &Envelope) -> Vec<u8> {
         let mut out = Vec::new();
@@ -457,118 +439,5 @@ mod tests {
                                "timestamp": "2026-11-30T22:36:27.000000001Z" });
         assert_eq!(record(&message("3"))["original"], original);
         assert!(record(&message("three")).get("original").is_none());
-    }
-
-    fn metadata_settings() -> MetadataSettings {
-        let mut security = SecurityLabelSettings::default();
-        security.default = security.profile_of("{\"owner\":\"o\u{2028}p\"}").unwrap();
-        MetadataSettings {
-            security_labels: Some(security),
-            ..MetadataSettings::default()
-        }
-    }
-
-    /// The message as it leaves the gate.
-    fn judged(mut message: Envelope, metadata: MetadataSettings) -> Envelope {
-        let gate = Gate::open(GateSettings {
-            metadata,
-            ..GateSettings::default()
-        })
-        .unwrap();
-        message.metadata = gate.judge(&message).metadata;
-        message
-    }
-
-    #[test]
-    fn metadata_is_there_when_there_is_some() {
-        let plain = record(&judged(envelope(7).build(), MetadataSettings::default()));
-        let message = envelope(7)
-            .header("Nats-Sinks-Priority", "high")
-            .header("Nats-Sinks-Labels", "a;b")
-            .header(
-                "Nats-Sinks-Mission-Metadata",
-                "{ \"b\": \"\\u2028\", \"a\": 1e7 }",
-            );
-        let text = line(&judged(message.build(), metadata_settings()));
-        let text = std::str::from_utf8(&text).unwrap();
-        let fields = concat!(
-            r#","priority":"high","labels":["a","b"],"mission_metadata":{"a":10000000.0,"b":"\u2028"},"#,
-            r#""security_labels":{"classification":null,"handling_caveats":[],"labels":["a","b"],"#,
-            r#""originator":null,"owner":"o\u2028p","policy_id":null,"priority":"high","#,
-            r#""profile":"nats-sinks.security-label.v1","releasability":[],"retention_category":null},"payload":"#,
-        );
-        assert!(text.contains(fields), "{text}");
-        for field in [
-            "priority",
-            "classification",
-            "labels",
-            "mission_metadata",
-            "security_labels",
-        ] {
-            assert!(plain.get(field).is_none(), "{field}");
-        }
-    }
-
-    /// Metadata headers with characters that need more bytes in a record than in the header.
-    fn metadata_headers() -> impl Strategy<Value = Vec<(&'static str, String)>> {
-        let text = "[a;\u{1}\u{85}\u{2028}\\\\\"]{0,60}";
-        let object = "\\{\"[a\u{85}\u{2028}]{0,60}\":([1-9]e1[0-5]|\"[\u{85}\u{2029}]{0,40}\")\\}";
-        let header = proptest::prop_oneof![
-            text.prop_map(|value| ("Nats-Sinks-Priority", value)),
-            text.prop_map(|value| ("Nats-Sinks-Classification", value)),
-            "[a-z;]{0,90}".prop_map(|value| ("Nats-Sinks-Labels", value)),
-            object.prop_map(|value| ("Nats-Sinks-Mission-Metadata", value)),
-            object.prop_map(|value| (
-                "Nats-Sinks-Security-Labels",
-                format!("{{\"extensions\":{value}}}")
-            )),
-        ];
-        // The gate would reject a message with two such headers of one name.
-        let once = |headers: Vec<_>| {
-            headers
-                .into_iter()
-                .collect::<HashMap<_, _>>()
-                .into_iter()
-                .collect()
-        };
-        prop::collection::vec(header, 0..6).prop_map(once)
-    }
-
-    proptest! {
-        /// The size policy computes the size of a record without writing the record. The result must not be smaller than the
-        /// real size.
-        #[test]
-        fn the_size_policy_counts_at_least_what_is_written(
-            subject in prop::collection::vec("[a-zé\"\\\\>\u{85}\u{2028}]{1,200}|/|a//b|[\u{1}-\u{1f}]{1,9}", 1..7),
-            lines in prop::collection::vec((".{1,12}", any::<Vec<u8>>()), 0..5),
-            gateway in proptest::prop_oneof![Just(None), "[0-2]".prop_map(Some)],
-            redriven_from in proptest::prop_oneof![Just(None), ".{0,40}".prop_map(Some)],
-            metadata in metadata_headers(),
-        ) {
-            let mut message = envelope(u64::MAX).subject(subject.join(".")).payload("1");
-            for (name, value) in lines {
-                message = message.header(name, value);
-            }
-            if let Some(qos) = gateway {
-                message = message.header("Nmqtt-Pub", qos);
-            }
-            if let Some(stream) = &redriven_from {
-                let origin = Origin { stream, sequence: u64::MAX, stored_at: Timestamp(0) };
-                message = origin.lines().into_iter().fold(message, |own, (name, value)| own.header(name, value));
-            }
-            for (name, value) in metadata {
-                message = message.header(name, value);
-            }
-            let message = judged(message.build(), metadata_settings());
-            // The size without the payload and the newline.
-            let written = line(&message).len() - 2;
-            let size = SizeLimits { max_standard_metadata_bytes: written - 1, ..SizeLimits::default() };
-            let metadata = metadata_settings();
-            let gate = Gate::open(GateSettings { size, metadata, ..GateSettings::default() }).unwrap();
-            let Verdict::Rejected(rejection) = gate.judge(&message).verdict else {
-                return Err(proptest::test_runner::TestCaseError::fail(format!("{written} bytes pass as fewer")));
-            };
-            prop_assert!(rejection.reason == ReasonCode::StandardMetadataTooLarge, "{rejection:?}");
-        }
     }
 }

@@ -12,45 +12,42 @@ mod field_path;
 mod field_tree;
 mod header_filter;
 mod line;
-pub(crate) mod payload;
+pub mod payload;
 mod raw;
-pub(crate) mod spelling;
+pub mod spelling;
 mod template;
 mod template_expression;
-pub(crate) mod time_text;
-pub(crate) mod unavailable;
+pub mod time_text;
+pub mod unavailable;
 mod value_type;
 
 use std::fmt;
 use std::ops::Deref;
 
 pub use content::Content;
-pub(crate) use field_path::{FieldPath, PathError};
-pub(crate) use payload::{PayloadMode, RecordContent};
-pub(crate) use template::{Template, TemplateError};
+pub use field_path::{FieldPath, PathError};
+pub use payload::{PayloadMode, RecordContent};
+pub use template::{Template, TemplateError};
 
-pub(crate) use body::JsonBody;
-pub(crate) use change::{Change, ChangeKind, Doubt, FieldName, SpecialNull, Spelling};
-pub(crate) use field_path::{
-    Absent, PathValue, Step as PathStep, TextType, child_path, follow, step as parse_step,
-};
-pub(crate) use field_tree::FieldTree;
-pub(crate) use header_filter::HeaderFilter;
-pub(crate) use line::{BYTES_PER_RECORD, RecordEncoder};
-#[cfg(feature = "http")]
-pub(crate) use raw::PLAIN_TEXT;
-pub(crate) use raw::{BrokerRecord, MEDIA_TYPES};
-#[cfg(any(feature = "http", feature = "kafka"))]
-pub(crate) use template::FillError;
-pub(crate) use template::has_path_in_braces;
-pub(crate) use value_type::ValueType;
+pub use body::JsonBody;
+pub use change::{Change, ChangeKind, Doubt, FieldName, SpecialNull, Spelling};
+pub(crate) use field_path::{Absent, TextType};
+pub use field_path::{PathValue, Step as PathStep, child_path, follow, step as parse_step};
+pub use field_tree::FieldTree;
+pub use header_filter::HeaderFilter;
+pub use line::{BYTES_PER_RECORD, RecordEncoder};
+pub use raw::PLAIN_TEXT;
+pub use raw::{BrokerRecord, MEDIA_TYPES};
+pub use template::FillError;
+pub use template::has_path_in_braces;
+pub use value_type::ValueType;
 
 pub(super) use event_time::reformat as reformat_time;
 pub(super) use field_path::identifier;
 pub(super) use template_expression::closing_brace;
 
 use self::body::ParseCache;
-use crate::message::envelope::{Envelope, SharedMetadata};
+use crate::envelope::{Envelope, SharedMetadata};
 
 /// A message on its way to the sink: its envelope, and a body that is parsed once, on demand.
 ///
@@ -102,33 +99,33 @@ impl Record {
     }
 
     /// Whether jetsink has replaced the body by an encrypted envelope.
-    pub(crate) const fn is_encrypted(&self) -> bool {
+    pub const fn is_encrypted(&self) -> bool {
         self.is_encrypted
     }
 
     /// Whether a transform or encryption has replaced the body.
-    pub(crate) const fn has_new_payload(&self) -> bool {
+    pub const fn has_new_payload(&self) -> bool {
         self.has_new_payload
     }
 
     /// What the transform knows about the message as the change of a row.
-    pub(crate) fn change(&self) -> Option<&Change> {
+    pub fn change(&self) -> Option<&Change> {
         self.change.as_deref()
     }
 
     /// Whether the transform has found or decided that the message ends the row of its key.
-    pub(crate) fn ends_key(&self) -> bool {
+    pub fn ends_key(&self) -> bool {
         self.change().is_some_and(Change::is_delete)
     }
 
     /// Whether the message says that the source has emptied its table.
-    pub(crate) fn is_truncate(&self) -> bool {
+    pub fn is_truncate(&self) -> bool {
         self.change()
             .is_some_and(|change| change.kind == ChangeKind::Truncate)
     }
 
     /// Takes the new content, and leaves the parts that it replaces in `content`.
-    pub(crate) fn transform(&mut self, content: &mut Content) {
+    pub fn transform(&mut self, content: &mut Content) {
         if content.payload.is_some() {
             self.has_new_payload = true;
             self.cache = if content.is_json {
@@ -146,15 +143,15 @@ impl Record {
         }
     }
 
-    pub(crate) fn json_body(&self) -> JsonBody<'_> {
+    pub fn json_body(&self) -> JsonBody<'_> {
         JsonBody::cached(&self.envelope.payload, &self.cache)
     }
 
-    pub(crate) fn set_metadata(&mut self, metadata: SharedMetadata) {
+    pub fn set_metadata(&mut self, metadata: SharedMetadata) {
         self.envelope.metadata = metadata;
     }
 
-    pub(crate) fn into_envelope(self) -> Envelope {
+    pub fn into_envelope(self) -> Envelope {
         self.envelope
     }
 }
@@ -180,7 +177,7 @@ impl fmt::Debug for Record {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::builders::envelope;
+    use crate::envelope::builder::envelope;
 
     #[test]
     fn debug_shows_no_payload() {

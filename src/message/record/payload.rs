@@ -2,16 +2,16 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use jetsink_base::json;
+use jetsink_base::reason::ReasonCode;
+use jetsink_disposition::Refusal;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use super::Record;
 use super::body::JsonBody;
-use crate::base::json;
-use crate::base::reason::ReasonCode;
-use crate::disposition::Refusal;
-use crate::message::envelope::{Body, Envelope};
+use crate::envelope::{Body, Envelope};
 
 /// What is stored of a message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -28,10 +28,10 @@ pub enum RecordContent {
 }
 
 impl RecordContent {
-    pub(crate) const ALL: &'static [Self] = &[Self::Full, Self::Payload, Self::Raw];
+    pub const ALL: &'static [Self] = &[Self::Full, Self::Payload, Self::Raw];
 
     /// The name in the configuration, and in the lock file of a directory.
-    pub(crate) const fn as_str(self) -> &'static str {
+    pub const fn as_str(self) -> &'static str {
         match self {
             Self::Full => "full",
             Self::Payload => "payload",
@@ -57,13 +57,13 @@ pub enum PayloadMode {
 
 /// Writes payloads as JSON values on one line.
 #[derive(Debug)]
-pub(crate) struct PayloadWriter {
+pub struct PayloadWriter {
     mode: PayloadMode,
     text: String,
 }
 
 impl PayloadWriter {
-    pub(crate) fn new(mode: PayloadMode) -> Self {
+    pub fn new(mode: PayloadMode) -> Self {
         Self {
             mode,
             text: String::new(),
@@ -99,11 +99,7 @@ impl PayloadWriter {
     ///
     /// # Errors
     /// As [`PayloadWriter::write`].
-    pub(crate) fn write_body(
-        &mut self,
-        body: &JsonBody<'_>,
-        out: &mut Vec<u8>,
-    ) -> Result<(), Refusal> {
+    pub fn write_body(&mut self, body: &JsonBody<'_>, out: &mut Vec<u8>) -> Result<(), Refusal> {
         let payload = body.bytes();
         match self.mode {
             PayloadMode::JsonOrEnvelope => match body.text() {
@@ -200,7 +196,7 @@ pub(super) fn write_base64(bytes: &[u8], text: &mut String, out: &mut Vec<u8>) {
 ///
 /// # Errors
 /// The message has a payload, and the payload is not strict JSON.
-pub(crate) fn require_json(record: &Record) -> Result<(), Refusal> {
+pub fn require_json(record: &Record) -> Result<(), Refusal> {
     let body = record.json_body();
     if record.body == Body::Present && !body.is_json() {
         return Err(not_json(&body));

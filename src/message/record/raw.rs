@@ -4,21 +4,21 @@
 use std::borrow::Cow;
 
 use bytes::Bytes;
+use jetsink_base::json;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::Record;
-use crate::base::json;
-use crate::message::envelope::{Envelope, Headers};
+use crate::envelope::{Envelope, Headers};
 
 /// The headers that state the media type of the payload.
-pub(crate) const MEDIA_TYPES: [&str; 2] = ["Content-Type", "ce-datacontenttype"];
-pub(crate) const PLAIN_TEXT: &str = "text/plain; charset=utf-8";
+pub const MEDIA_TYPES: [&str; 2] = ["Content-Type", "ce-datacontenttype"];
+pub const PLAIN_TEXT: &str = "text/plain; charset=utf-8";
 
 /// What a message for a broker contains.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum BrokerRecord {
+pub enum BrokerRecord {
     /// The payload. The result of a transform is JSON.
     #[default]
     Payload,
@@ -39,7 +39,7 @@ impl Record {
 
 impl BrokerRecord {
     /// The message to publish.
-    pub(crate) fn message(self, record: &Record) -> Cow<'_, Envelope> {
+    pub fn message(self, record: &Record) -> Cow<'_, Envelope> {
         let text = match self {
             Self::Payload => None,
             Self::Raw => record.computed_text(),
@@ -70,8 +70,8 @@ impl BrokerRecord {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::message::record::{Content, PayloadMode, RecordContent, RecordEncoder};
-    use crate::testing::builders::envelope;
+    use crate::envelope::builder::envelope;
+    use crate::record::{Content, PayloadMode, RecordContent, RecordEncoder};
 
     fn published(payload: &'static [u8]) -> Record {
         Record::new(envelope(1).payload(payload).build())

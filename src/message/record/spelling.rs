@@ -4,7 +4,7 @@
 //! The field has only white space, line separators, offsets and a checksum of the payload that the
 //! record holds. So it reveals nothing that a transform or encryption has hidden.
 
-use crate::base::json;
+use jetsink_base::json;
 
 const WHITE_SPACE: [char; 4] = [' ', '\t', '\n', '\r'];
 
@@ -20,12 +20,12 @@ const fn replacement(original: char) -> Option<&'static str> {
 }
 
 /// Whether this is the subject of a chunk in a NATS object store: `$O.<bucket>.C.<id>`.
-pub(crate) fn is_object_chunk(subject: &str) -> bool {
+pub fn is_object_chunk(subject: &str) -> bool {
     subject.starts_with("$O.") && subject.split('.').nth(2) == Some("C")
 }
 
 /// Whether a reader could take this JSON for the envelope in which a record keeps other payloads.
-pub(crate) fn resembles_envelope(value: &str) -> bool {
+pub fn resembles_envelope(value: &str) -> bool {
     let fields = value
         .strip_prefix('{')
         .unwrap_or_default()
@@ -54,7 +54,7 @@ pub(super) fn describe(payload: &str) -> String {
 
 /// The original payload. `None` if the spelling does not fit, because another program has rewritten
 /// the stored value.
-pub(crate) fn rebuild(stored: &str, spelling: &str) -> Option<String> {
+pub fn rebuild(stored: &str, spelling: &str) -> Option<String> {
     let [checksum, before, changes, after] = spelling.splitn(4, ';').collect::<Vec<_>>()[..] else {
         return None;
     };

@@ -3,15 +3,14 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_base::json;
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::Record;
 use super::field_path::{FieldPath, PathError};
-use super::{event_time, template_expression};
-use crate::base::clock::Timestamp;
-use crate::base::json;
-use crate::message::expression::{Expression, Failure, Outline};
+use super::{Record, event_time, template_expression};
+use crate::expression::{Expression, Failure, Outline};
 
 /// The time to check a template grows with the square of the number of its values.
 const MAX_VALUES: usize = 1000;
@@ -80,7 +79,7 @@ impl TemplateError {
 
 /// Why a template gives no text for a message.
 #[derive(Clone, Debug, thiserror::Error)]
-pub(crate) enum FillError<'template> {
+pub enum FillError<'template> {
     #[error("the message has no usable value for {0}")]
     Missing(&'template FieldPath),
     /// With the first path that the expression reads.
@@ -136,7 +135,7 @@ impl Template {
     ///
     /// # Errors
     /// A value is missing, or an expression fails. Part of the text may have been appended.
-    pub(crate) fn fill(&self, record: &Record, out: &mut String) -> Result<(), FillError<'_>> {
+    pub fn fill(&self, record: &Record, out: &mut String) -> Result<(), FillError<'_>> {
         self.parts
             .iter()
             .try_for_each(|part| part.fill(record, out))
@@ -144,8 +143,7 @@ impl Template {
 
     /// As [`fill`](Self::fill), but `escape` appends each value of the message. It returns false if
     /// the value cannot be used.
-    #[cfg(feature = "http")]
-    pub(crate) fn write_escaped(
+    pub fn write_escaped(
         &self,
         record: &Record,
         out: &mut String,
@@ -184,7 +182,7 @@ impl Template {
     }
 
     /// As [`split`](Self::split), but separators in the format of a time count too.
-    pub(crate) fn split_with_time_formats(&self, separator: char) -> Vec<Self> {
+    pub fn split_with_time_formats(&self, separator: char) -> Vec<Self> {
         self.split_parts(separator, true)
     }
 
@@ -227,7 +225,7 @@ impl Template {
     }
 
     /// A warning if the template looks as if it were written in the syntax of another program.
-    pub(crate) fn warning(&self) -> Option<&'static str> {
+    pub fn warning(&self) -> Option<&'static str> {
         let has_any = |text: &str, specifiers: &[&str]| {
             specifiers.iter().any(|specifier| text.contains(specifier))
         };
@@ -253,7 +251,7 @@ impl Template {
     }
 
     /// Whether double braces keep a field of the message from being filled in.
-    pub(crate) fn has_literal_path(&self) -> bool {
+    pub fn has_literal_path(&self) -> bool {
         let mut parts = self.parts.iter();
         parts.any(|part| matches!(part, Part::Text(text) if has_path_in_braces(text)))
     }
@@ -271,30 +269,30 @@ impl Template {
     }
 
     /// Whether no two messages get the same text.
-    pub(crate) fn is_unique(&self) -> bool {
+    pub fn is_unique(&self) -> bool {
         let mut parts = self.parts.iter();
         parts.any(|part| matches!(part, Part::Value(path) if path.identifies_message()))
     }
 
     /// Whether all messages of one subject get the same text.
-    pub(crate) fn follows_from_subject(&self) -> bool {
+    pub fn follows_from_subject(&self) -> bool {
         let has_time = self.parts.iter().any(|part| matches!(part, Part::Time(_)));
         !has_time && self.paths().all(FieldPath::follows_from_subject)
     }
 
     /// Whether the text depends on the payload of the message.
-    pub(crate) fn reads_body(&self) -> bool {
+    pub fn reads_body(&self) -> bool {
         self.paths().any(FieldPath::reads_body)
     }
 
     /// The paths that it reads, also within expressions.
-    pub(crate) fn paths(&self) -> impl Iterator<Item = &FieldPath> {
+    pub fn paths(&self) -> impl Iterator<Item = &FieldPath> {
         self.bare_paths()
             .chain(self.expressions().flat_map(Expression::paths))
     }
 
     /// The paths that stand alone in their braces.
-    pub(crate) fn bare_paths(&self) -> impl Iterator<Item = &FieldPath> {
+    pub fn bare_paths(&self) -> impl Iterator<Item = &FieldPath> {
         self.parts.iter().filter_map(|part| match part {
             Part::Value(path) | Part::EventTime(path, _) => Some(path),
             Part::Text(_) | Part::Time(_) | Part::Computed(..) => None,
@@ -308,7 +306,7 @@ impl Template {
         })
     }
 
-    pub(crate) fn outline(&self) -> Outline {
+    pub fn outline(&self) -> Outline {
         let outlines = self.expressions().map(Expression::outline);
         outlines.fold(Outline::of_paths(self.bare_paths()), Outline::merge)
     }
@@ -345,8 +343,7 @@ impl Template {
     }
 
     /// Whether a publisher can choose characters of its text. A time with a format gives none.
-    #[cfg(feature = "object_store")]
-    pub(crate) fn quotes_messages(&self) -> bool {
+    pub fn quotes_messages(&self) -> bool {
         self.parts
             .iter()
             .any(|part| matches!(part, Part::Value(_) | Part::Computed(..)))
@@ -382,10 +379,9 @@ impl Part {
     }
 }
 
-#[cfg(feature = "elasticsearch")]
 impl Template {
     /// Whether some message gives this text, which is in lower case.
-    pub(crate) fn can_give(&self, text: &str) -> bool {
+    pub fn can_give(&self, text: &str) -> bool {
         // The offsets in `text` at which the parts so far can end.
         let mut ends = vec![0];
         for part in &self.parts {
@@ -400,7 +396,6 @@ impl Template {
     }
 }
 
-#[cfg(feature = "elasticsearch")]
 impl Part {
     fn can_give(&self, text: &str) -> bool {
         match self {
@@ -457,7 +452,7 @@ impl JsonSchema for Template {
 
 /// Whether a text has braces around a field of the message, as in `{subject}` or `{{ .subject }}`.
 /// Those of JSON, or of a program such as `{stream=$1}`, do not count.
-pub(crate) fn has_path_in_braces(text: &str) -> bool {
+pub fn has_path_in_braces(text: &str) -> bool {
     let is_path = |inner: &str| {
         let inner = inner.trim().trim_start_matches('.');
         let ends_path = |after: &str| after.is_empty() || after.starts_with(":%");
@@ -504,7 +499,7 @@ mod tests {
     use proptest::prelude::{any, prop_assert_eq, proptest};
 
     use super::*;
-    use crate::testing::builders::envelope;
+    use crate::envelope::builder::envelope;
 
     fn text(template: &str) -> Result<String, String> {
         let message = envelope(7)

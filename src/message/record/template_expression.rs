@@ -2,7 +2,7 @@
 
 use super::field_path::{FieldPath, PathError};
 use super::template::TemplateError;
-use crate::message::expression::Expression;
+use crate::expression::Expression;
 
 /// Splits the text after an opening brace into an expression, and what follows its closing brace.
 /// `None` if the braces hold a field path, or a misspelt one: `{payload.line-1}` is no subtraction.
@@ -53,8 +53,8 @@ pub(super) fn parse(text: &str) -> Result<(Expression, FieldPath), TemplateError
 
 #[cfg(test)]
 mod tests {
-    use crate::message::record::{Record, Template};
-    use crate::testing::builders::envelope;
+    use crate::envelope::builder::envelope;
+    use crate::record::{Record, Template};
 
     fn filled(text: &str) -> Result<String, String> {
         let template = Template::parse(text).map_err(|error| error.to_string())?;

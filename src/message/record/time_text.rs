@@ -1,13 +1,13 @@
 //! Times as text, fast: records of one batch mostly fall into the same second.
 
-use crate::base::clock::Timestamp;
+use jetsink_base::clock::Timestamp;
 
 const NANOSECONDS: i64 = 1_000_000_000;
 const TEXT_BYTES: usize = "YYYY-MM-DDTHH:MM:SS".len();
 
 /// Formats times; keeps the text of the last second.
 #[derive(Debug)]
-pub(crate) struct TimeText {
+pub struct TimeText {
     second: i64,
     /// `YYYY-MM-DDTHH:MM:SS`
     text: Vec<u8>,
@@ -24,7 +24,7 @@ impl Default for TimeText {
 
 impl TimeText {
     /// Appends RFC 3339 in UTC with nanoseconds.
-    pub(crate) fn write_rfc3339(&mut self, at: Timestamp, out: &mut Vec<u8>) {
+    pub fn write_rfc3339(&mut self, at: Timestamp, out: &mut Vec<u8>) {
         out.extend_from_slice(self.second_of(at));
         out.push(b'.');
         write_padded(at.0.rem_euclid(NANOSECONDS), 9, out);

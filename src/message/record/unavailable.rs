@@ -1,12 +1,12 @@
 //! Recognizes what Debezium sends in place of a long value that an update has not changed.
 //! PostgreSQL leaves such a value out of its log.
 
-use crate::base::json::{self, Members};
+use jetsink_base::json::{self, Members};
 
 const PLACEHOLDER: &str = "__debezium_unavailable_value";
 
 /// No shorter value is the placeholder.
-pub(crate) const MIN_BYTES: usize = PLACEHOLDER.len();
+pub const MIN_BYTES: usize = PLACEHOLDER.len();
 
 /// The placeholder in the types that Debezium writes as strings.
 const SPELLINGS: [&str; 7] = [
@@ -24,16 +24,16 @@ const SPELLINGS: [&str; 7] = [
 ];
 
 /// The end of the error about a value that is the placeholder.
-pub(crate) const EXPLANATION: &str = "is Debezium's placeholder for a long value that the update has \
+pub const EXPLANATION: &str = "is Debezium's placeholder for a long value that the update has \
     not changed; run ALTER TABLE ... REPLICA IDENTITY FULL at the source, then update that row again";
 
 /// Whether the content of a string is the placeholder.
-pub(crate) fn is_text(text: &[u8]) -> bool {
+pub fn is_text(text: &[u8]) -> bool {
     SPELLINGS.iter().any(|spelling| spelling.as_bytes() == text)
 }
 
 /// Whether a value of strict JSON is the placeholder, or has it as a member at any depth.
-pub(crate) fn is_within(json: &str) -> bool {
+pub fn is_within(json: &str) -> bool {
     if json.len() < MIN_BYTES {
         return false;
     }

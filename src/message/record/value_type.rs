@@ -2,7 +2,7 @@
 
 /// The type that an expression sees.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum ValueType {
+pub enum ValueType {
     Text,
     Number,
     Boolean,

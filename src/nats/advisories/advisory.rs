@@ -1,11 +1,11 @@
 //! Parses the advisory that the server publishes when it will not deliver a message again.
 
+use jetsink_base::clock::Timestamp;
+use jetsink_base::reason::ReasonCode;
+use jetsink_message::envelope::SourceNames;
 use serde::Deserialize;
 
-use crate::base::clock::Timestamp;
-use crate::base::reason::ReasonCode;
-use crate::message::envelope::SourceNames;
-use crate::nats::advisories::names::advisory_subjects;
+use crate::advisories::names::advisory_subjects;
 
 /// The longest advisory that jetsink reads. Most have a few hundred bytes, but a client can
 /// terminate a message with a reason as long as a message, and the server repeats the reason.
@@ -74,7 +74,7 @@ struct AdvisoryJson {
 }
 
 /// The reason for a term by jetsink: `+TERM jetsink:<reason code>`.
-pub(in crate::nats) fn term_reason(reason: ReasonCode) -> String {
+pub(crate) fn term_reason(reason: ReasonCode) -> String {
     format!("{JETSINK_REASON_PREFIX}{reason}")
 }
 

@@ -7,12 +7,13 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use crate::base::activity::QuietSleep;
-use crate::diagnostics::Warning;
-use crate::jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds};
-use crate::jetstream::preflight::{never_exhausts, percent};
-use crate::nats::advisories::reader::AdvisoryReader;
-use crate::nats::durable::bind::BoundConsumer;
+use jetsink_base::activity::QuietSleep;
+use jetsink_diagnostics::Warning;
+use jetsink_jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds};
+use jetsink_jetstream::preflight::{never_exhausts, percent};
+
+use crate::advisories::reader::AdvisoryReader;
+use crate::durable::bind::BoundConsumer;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// From this percentage of a limit on, a stream counts as full.

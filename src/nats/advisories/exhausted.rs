@@ -8,15 +8,15 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryStreamExt as _};
+use jetsink_base::activity::QuietSleep;
 use tracing::{debug, info, warn};
 
-use crate::base::activity::QuietSleep;
-use crate::nats::advisories::advisory::{Advisory, Kind};
-use crate::nats::advisories::given_up::given_up;
-use crate::nats::advisories::names::advisory_durable;
-use crate::nats::advisories::reader::AdvisoryReader;
-use crate::nats::error::ApiError;
-use crate::nats::reply;
+use crate::advisories::advisory::{Advisory, Kind};
+use crate::advisories::given_up::given_up;
+use crate::advisories::names::advisory_durable;
+use crate::advisories::reader::AdvisoryReader;
+use crate::error::ApiError;
+use crate::reply;
 
 /// jetsink counts at most this number of messages.
 const MAX_COUNTED_MESSAGES: usize = 1000;

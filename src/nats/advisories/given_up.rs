@@ -4,13 +4,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use jetsink_base::clock::Timestamp;
+use jetsink_base::reason::{ErrorType, ReasonCode, Stage};
+use jetsink_delivery::{Received, Rejection};
+use jetsink_message::envelope::{Body, Envelope, Headers, Incarnation, SourceNames};
 
-use crate::base::clock::Timestamp;
-use crate::base::reason::{ErrorType, ReasonCode, Stage};
-use crate::delivery::{Received, Rejection};
-use crate::message::envelope::{Body, Envelope, Headers, Incarnation, SourceNames};
-use crate::nats::advisories::advisory::{Advisory, Kind};
-use crate::nats::streams::stored::StreamMessage;
+use crate::advisories::advisory::{Advisory, Kind};
+use crate::streams::stored::StreamMessage;
 
 /// The delivery of a message that is still stored.
 pub(super) fn given_up(

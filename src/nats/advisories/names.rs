@@ -88,7 +88,7 @@ mod tests {
     #[test]
     fn the_filter_covers_the_subjects() {
         let filter =
-            crate::base::subject::SubjectPattern::parse(&advisory_filter("S", "c")).unwrap();
+            jetsink_base::subject::SubjectPattern::parse(&advisory_filter("S", "c")).unwrap();
         for subject in advisory_subjects("S", "c") {
             assert!(filter.matches(&subject));
         }

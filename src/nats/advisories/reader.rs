@@ -11,23 +11,23 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::join;
+use jetsink_base::activity::QuietSleep;
+use jetsink_base::backoff::{Backoff, Rng};
+use jetsink_base::error::chain;
+use jetsink_delivery::{Budget, Received, Sink};
+use jetsink_diagnostics::NotReady;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
-use crate::base::activity::QuietSleep;
-use crate::base::backoff::{Backoff, Rng};
-use crate::base::error::chain;
-use crate::delivery::{Budget, Received, Sink};
-use crate::diagnostics::NotReady;
-use crate::nats::durable::bind::BoundConsumer;
-use crate::nats::error::{ApiError, NatsError};
-use crate::nats::isolation::quarantine::Quarantine;
-use crate::nats::isolation::source::IsolatingSource;
-use crate::nats::pulls::pull::PullSettings;
-use crate::nats::settings::AdvisorySettings;
-use crate::nats::streams::stored::StreamReader;
+use crate::durable::bind::BoundConsumer;
+use crate::error::{ApiError, NatsError};
+use crate::isolation::quarantine::Quarantine;
+use crate::isolation::source::IsolatingSource;
+use crate::pulls::pull::PullSettings;
+use crate::settings::AdvisorySettings;
+use crate::streams::stored::StreamReader;
 
 /// The maximum number of advisories of one pull.
 const PULL_MESSAGES: usize = 500;
@@ -114,7 +114,7 @@ impl AdvisoryReader {
         }
     }
 
-    pub(crate) const fn for_watcher(mut self, watches: bool) -> Self {
+    pub const fn for_watcher(mut self, watches: bool) -> Self {
         self.watches = watches;
         self
     }

@@ -8,25 +8,25 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
+use jetsink_base::clock::Timestamp;
+use jetsink_base::log_throttle::LogThrottle;
+use jetsink_delivery::{Budget, Received, Source, SourceError};
+use jetsink_jetstream::api::nanoseconds;
+use jetsink_telemetry::AdvisoryOutcome;
 use tokio::time::{Instant, interval, timeout, timeout_at};
 use tracing::{debug, info, warn};
 
-use crate::base::clock::Timestamp;
-use crate::base::log_throttle::LogThrottle;
-use crate::delivery::{Budget, Received, Source, SourceError};
-use crate::jetstream::api::nanoseconds;
-use crate::nats::advisories::advisory::{Advisory, Kind, ParseError};
-use crate::nats::advisories::given_up::{given_up, lost};
-use crate::nats::advisories::reader::AdvisoryReader;
-use crate::nats::advisories::validation::{
+use crate::advisories::advisory::{Advisory, Kind, ParseError};
+use crate::advisories::given_up::{given_up, lost};
+use crate::advisories::reader::AdvisoryReader;
+use crate::advisories::validation::{
     AdvisoryValidity, Facts, validate_advisory, validate_against_message,
 };
-use crate::nats::durable::bind::BoundConsumer;
-use crate::nats::error::ApiError;
-use crate::nats::reply::{self, ACK, IN_PROGRESS, nak};
-use crate::nats::streams::read_ahead::ReadAhead;
-use crate::nats::streams::stored::StreamMessage;
-use crate::telemetry::AdvisoryOutcome;
+use crate::durable::bind::BoundConsumer;
+use crate::error::ApiError;
+use crate::reply::{self, ACK, IN_PROGRESS, nak};
+use crate::streams::read_ahead::ReadAhead;
+use crate::streams::stored::StreamMessage;
 
 /// An advisory that could not be validated is delivered again after this time.
 const RETRY_DELAY: Duration = Duration::from_secs(5);

@@ -2,23 +2,23 @@
 
 use std::sync::Arc;
 
+use jetsink_base::subject::SubjectPattern;
+use jetsink_jetstream::api::{ADVISORIES_ACK_WAIT, ADVISORIES_DESCRIPTION};
 use serde_json::{Value, json};
 
-use crate::base::subject::SubjectPattern;
-use crate::jetstream::api::{ADVISORIES_ACK_WAIT, ADVISORIES_DESCRIPTION};
-use crate::nats::advisories::names::{advisory_durable, advisory_filter, advisory_subjects};
-use crate::nats::advisories::reader::{AdvisoryReader, PULL_LIFETIME};
-use crate::nats::client::connect::Connection;
-use crate::nats::durable::bind::{BindPlan, BoundConsumer, bind};
-use crate::nats::durable::fields::to_nanoseconds;
-use crate::nats::durable::limits::send_within_limits;
-use crate::nats::error::{ApiError, NatsError};
-use crate::nats::settings::{BindMode, ConsumerSettings};
+use crate::advisories::names::{advisory_durable, advisory_filter, advisory_subjects};
+use crate::advisories::reader::{AdvisoryReader, PULL_LIFETIME};
+use crate::client::connect::Connection;
+use crate::durable::bind::{BindPlan, BoundConsumer, bind};
+use crate::durable::fields::to_nanoseconds;
+use crate::durable::limits::send_within_limits;
+use crate::error::{ApiError, NatsError};
+use crate::settings::{BindMode, ConsumerSettings};
 
 /// The configuration of the advisory durable. With `watches`, its description says that it serves a
 /// watcher of an application's durable. The server chooses a `max_ack_pending` within its limits,
 /// usually 1000.
-pub(crate) fn advisory_durable_configuration(stream: &str, durable: &str, watches: bool) -> Value {
+pub fn advisory_durable_configuration(stream: &str, durable: &str, watches: bool) -> Value {
     let description = if watches {
         "Failures of an application, watched by jetsink"
     } else {
@@ -38,7 +38,7 @@ pub(crate) fn advisory_durable_configuration(stream: &str, durable: &str, watche
 
 /// Creates the advisory durable, and returns false if it exists. `watches` selects the description
 /// of a watcher's durable.
-pub(crate) async fn create_advisory_durable(
+pub async fn create_advisory_durable(
     connection: &Connection,
     advisory_stream: &str,
     stream: &str,

@@ -7,8 +7,9 @@
 
 use std::time::Duration;
 
-use crate::base::clock::Timestamp;
-use crate::nats::advisories::advisory::{Advisory, Kind};
+use jetsink_base::clock::Timestamp;
+
+use crate::advisories::advisory::{Advisory, Kind};
 
 /// The clocks of the servers of a cluster can differ by this time.
 const MAX_CLOCK_SKEW: Duration = Duration::from_secs(2);

@@ -9,20 +9,20 @@ use std::time::Duration;
 
 use async_nats::Subscriber;
 use futures_util::StreamExt as _;
+use jetsink_delivery::{
+    BoxFuture, Budget, ConsumerFacts, ConsumerWatch, Presence, Received, Source, SourceError,
+};
+use jetsink_message::envelope::Identity;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use crate::delivery::{
-    BoxFuture, Budget, ConsumerFacts, ConsumerWatch, Presence, Received, Source, SourceError,
-};
-use crate::message::envelope::Identity;
-use crate::nats::client::connect::SEND_TIMEOUT;
-use crate::nats::durable::bind::BoundConsumer;
-use crate::nats::error::{ApiError, NatsError};
+use crate::client::connect::SEND_TIMEOUT;
+use crate::durable::bind::BoundConsumer;
+use crate::error::{ApiError, NatsError};
 
 /// The durable of an application.
 #[derive(Debug)]
-pub(crate) struct Watched(BoundConsumer);
+pub struct Watched(BoundConsumer);
 
 struct GivenUpSource {
     given_up: mpsc::Receiver<Received>,
@@ -33,12 +33,12 @@ struct GivenUpSource {
 impl Watched {
     /// The ack wait of a watcher's messages. It is that of the advisory durable, because only the
     /// advisories are delivered to jetsink.
-    pub(crate) const ACK_WAIT: Duration = crate::jetstream::api::ADVISORIES_ACK_WAIT;
+    pub const ACK_WAIT: Duration = jetsink_jetstream::api::ADVISORIES_ACK_WAIT;
     /// How many messages can wait for the runner. Its batches are no larger, and each takes two
     /// round trips.
-    pub(crate) const QUEUE: usize = 250;
+    pub const QUEUE: usize = 250;
 
-    pub(crate) async fn open(
+    pub async fn open(
         bound: &BoundConsumer,
         given_up: mpsc::Receiver<Received>,
     ) -> Result<(Box<dyn Source>, Arc<dyn ConsumerWatch>), NatsError> {

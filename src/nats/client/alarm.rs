@@ -2,19 +2,20 @@
 
 use std::sync::Arc;
 
+use jetsink_diagnostics::NotReady;
+
 use super::connect::{Connection, Observer};
-use crate::diagnostics::NotReady;
 
 /// Reports a reason to the observer. Clearing costs nothing while it is not raised.
 #[derive(Debug)]
-pub(in crate::nats) struct Alarm {
+pub(crate) struct Alarm {
     observer: Arc<dyn Observer>,
     reason: NotReady,
-    pub(in crate::nats) is_raised: bool,
+    pub(crate) is_raised: bool,
 }
 
 impl Alarm {
-    pub(in crate::nats) fn new(connection: &Connection, reason: NotReady) -> Self {
+    pub(crate) fn new(connection: &Connection, reason: NotReady) -> Self {
         Self {
             observer: Arc::clone(&connection.observer),
             reason,
@@ -22,12 +23,12 @@ impl Alarm {
         }
     }
 
-    pub(in crate::nats) fn raise(&mut self, detail: &str) {
+    pub(crate) fn raise(&mut self, detail: &str) {
         self.is_raised = true;
         self.observer.readiness(self.reason, Some(detail.into()));
     }
 
-    pub(in crate::nats) fn clear(&mut self) {
+    pub(crate) fn clear(&mut self) {
         if std::mem::take(&mut self.is_raised) {
             self.observer.readiness(self.reason, None);
         }

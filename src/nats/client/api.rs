@@ -7,18 +7,18 @@ use std::time::Duration;
 
 use async_nats::{Client, Message, Request, RequestErrorKind};
 use bytes::Bytes;
+use jetsink_jetstream::api::{ConsumerInfo, Failure, OWN_API, StreamInfo, StreamNames};
+use jetsink_jetstream::connection::ConnectionSettings;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use crate::jetstream::api::{ConsumerInfo, Failure, OWN_API, StreamInfo, StreamNames};
-use crate::nats::client::denied::Denied;
-use crate::nats::client::link::Link;
-use crate::nats::client::placeholder::PlaceholderDetector;
-use crate::nats::client::shared_polls::SharedPolls;
-use crate::nats::error::ApiError;
-use crate::nats::settings::ConnectionSettings;
+use crate::client::denied::Denied;
+use crate::client::link::Link;
+use crate::client::placeholder::PlaceholderDetector;
+use crate::client::shared_polls::SharedPolls;
+use crate::error::ApiError;
 
 /// How long a request is repeated while the response is a placeholder. The last response is then
 /// accepted, since a single server can have a cluster name too.
@@ -29,7 +29,7 @@ const MIN_BLANK_RESPONSES: u32 = 3;
 
 /// One JetStream API: that of the account, of a domain, or of another account.
 #[derive(Clone, Debug)]
-pub(in crate::nats) struct Api {
+pub(crate) struct Api {
     client: Client,
     prefix: String,
     timeout: Duration,
@@ -68,7 +68,7 @@ impl Api {
 
     /// The account's own API at the connected server, with a shorter deadline; `None` if this is
     /// that API already.
-    pub(in crate::nats) fn of_this_server(&self) -> Option<Self> {
+    pub(crate) fn of_this_server(&self) -> Option<Self> {
         let timeout = self.timeout.min(Duration::from_secs(1));
         (self.prefix != OWN_API).then(|| Self {
             prefix: OWN_API.into(),
@@ -80,18 +80,18 @@ impl Api {
     }
 
     /// The subject of an operation.
-    pub(in crate::nats) fn subject(&self, operation: &str) -> String {
+    pub(crate) fn subject(&self, operation: &str) -> String {
         format!("{}.{operation}", self.prefix)
     }
 
     /// Asks for a stream.
-    pub(in crate::nats) async fn stream(&self, name: &str) -> Result<StreamInfo, ApiError> {
+    pub(crate) async fn stream(&self, name: &str) -> Result<StreamInfo, ApiError> {
         self.call(&format!("STREAM.INFO.{name}"), &Value::Null)
             .await
     }
 
     /// Asks for a consumer.
-    pub(in crate::nats) async fn consumer(
+    pub(crate) async fn consumer(
         &self,
         stream: &str,
         name: &str,
@@ -101,7 +101,7 @@ impl Api {
     }
 
     /// Asks for the streams that capture a subject, or a subject that the pattern matches.
-    pub(in crate::nats) async fn capturing(&self, pattern: &str) -> Result<Vec<String>, ApiError> {
+    pub(crate) async fn capturing(&self, pattern: &str) -> Result<Vec<String>, ApiError> {
         let names: StreamNames = self
             .call("STREAM.NAMES", &json!({ "subject": pattern }))
             .await?;
@@ -109,7 +109,7 @@ impl Api {
     }
 
     /// Sends a request and reads the response.
-    pub(in crate::nats) async fn call<T: DeserializeOwned>(
+    pub(crate) async fn call<T: DeserializeOwned>(
         &self,
         operation: &str,
         arguments: &Value,
@@ -123,10 +123,7 @@ impl Api {
     }
 
     /// Sends a routine request, unless another pipeline has just received the response.
-    pub(in crate::nats) async fn poll<T: DeserializeOwned>(
-        &self,
-        operation: &str,
-    ) -> Result<T, ApiError> {
+    pub(crate) async fn poll<T: DeserializeOwned>(&self, operation: &str) -> Result<T, ApiError> {
         if let Some(response) = self.shared_polls.recent(operation) {
             return self.parse(operation, &response);
         }
@@ -138,7 +135,7 @@ impl Api {
     }
 
     /// As [`stream`](Self::stream), but the state can be a second old.
-    pub(in crate::nats) async fn poll_stream(&self, name: &str) -> Result<StreamInfo, ApiError> {
+    pub(crate) async fn poll_stream(&self, name: &str) -> Result<StreamInfo, ApiError> {
         self.poll(&format!("STREAM.INFO.{name}")).await
     }
 
@@ -177,7 +174,7 @@ impl Api {
     }
 
     /// Sends a request and returns the bytes of the response without parsing them.
-    pub(in crate::nats) async fn call_raw(
+    pub(crate) async fn call_raw(
         &self,
         operation: &str,
         arguments: &Value,
@@ -189,7 +186,7 @@ impl Api {
 
     /// Sends a request and returns the whole response. A response with a subject of its own, such
     /// as a delivery, needs an `inbox`.
-    pub(in crate::nats) async fn request(
+    pub(crate) async fn request(
         &self,
         operation: &str,
         arguments: &Value,
@@ -269,7 +266,7 @@ impl From<Failure> for ApiError {
 }
 
 /// A number from the server as `usize`. A number that does not fit becomes the largest one.
-pub(in crate::nats) fn saturating_usize(count: u64) -> usize {
+pub(crate) fn saturating_usize(count: u64) -> usize {
     usize::try_from(count).unwrap_or(usize::MAX)
 }
 

@@ -3,12 +3,12 @@
 use async_nats::Auth;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use jetsink_base::secret::SecretSource;
+use jetsink_jetstream::connection::SignIn;
 use jiff::Timestamp;
 use serde::Deserialize;
 
-use crate::base::secret::SecretSource;
-use crate::nats::error::NatsError;
-use crate::nats::settings::SignIn;
+use crate::error::NatsError;
 
 /// Reads the secrets and signs the nonce of the server.
 pub(super) fn sign(method: &SignIn, nonce: &[u8]) -> Result<Auth, NatsError> {
@@ -121,8 +121,9 @@ fn section_of<'a>(text: &'a str, label: &str) -> Option<&'a str> {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_base::secret::Secret;
+
     use super::*;
-    use crate::base::secret::Secret;
 
     fn inline(text: &str) -> SecretSource {
         SecretSource::Inline(Secret::new(text.into()))

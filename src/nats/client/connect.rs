@@ -7,29 +7,29 @@ use std::time::Duration;
 use async_nats::connection::State;
 use async_nats::{AuthError, Client, ConnectOptions, Event, ServerAddr, ServerError, Subject};
 use bytes::Bytes;
+use jetsink_base::activity::Activity;
+use jetsink_base::error::chain;
+use jetsink_diagnostics::{Detail, NotReady, Warning};
+use jetsink_jetstream::api::{ConsumerInfo, StreamInfo};
+use jetsink_jetstream::connection::ConnectionSettings;
+use jetsink_telemetry::Metrics;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 use tracing::{debug, info, warn};
 
-use crate::base::activity::Activity;
-use crate::base::error::chain;
-use crate::diagnostics::{Detail, NotReady, Warning};
-use crate::jetstream::api::{ConsumerInfo, StreamInfo};
-use crate::nats::client::api::Api;
-use crate::nats::client::authentication::sign;
-use crate::nats::client::connect_error::{
+use crate::client::api::Api;
+use crate::client::authentication::sign;
+use crate::client::connect_error::{
     FailureReporter, authentication_key, explained, without_advice,
 };
-use crate::nats::client::denied::Denied;
-use crate::nats::client::link::Link;
-use crate::nats::client::reconnect::ReconnectDelay;
-use crate::nats::client::shared_polls::SharedPolls;
-use crate::nats::client::{self_signed, tls_files};
-use crate::nats::error::{ApiError, NatsError};
-use crate::nats::settings::ConnectionSettings;
-use crate::nats::streams::leaf::LeafReads;
-use crate::telemetry::Metrics;
+use crate::client::denied::Denied;
+use crate::client::link::Link;
+use crate::client::reconnect::ReconnectDelay;
+use crate::client::shared_polls::SharedPolls;
+use crate::client::{self_signed, tls_files};
+use crate::error::{ApiError, NatsError};
+use crate::streams::leaf::LeafReads;
 
 /// Learns what happens on the connection. The daemon shows it in metrics and readiness. The tools
 /// mostly ignore it, so each method does nothing by default.
@@ -98,24 +98,24 @@ const CLIENT_CAPACITY: usize = 8_192;
 const READ_BUFFER_BYTES: u16 = 32 << 10;
 
 /// The timeout for the client to take a message. Without a connection its queue fills up.
-pub(in crate::nats) const SEND_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const SEND_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A connection to a server or a cluster.
 #[derive(Clone, Debug)]
 pub struct Connection {
-    pub(in crate::nats) client: Client,
-    pub(in crate::nats) api: Api,
-    pub(in crate::nats) observer: Arc<dyn Observer>,
+    pub(crate) client: Client,
+    pub(crate) api: Api,
+    pub(crate) observer: Arc<dyn Observer>,
     /// Whether the pipeline that uses the connection is quiet.
-    pub(in crate::nats) activity: Activity,
+    pub(crate) activity: Activity,
     /// The permission denials that the server has reported.
-    pub(in crate::nats) denied: Arc<Denied>,
+    pub(crate) denied: Arc<Denied>,
     /// The incoming traffic, which extends timeouts on a slow link.
-    pub(in crate::nats) link: Arc<Link>,
+    pub(crate) link: Arc<Link>,
     /// The state for reading stored messages through a leaf node.
-    pub(in crate::nats) leaf_reads: Arc<LeafReads>,
+    pub(crate) leaf_reads: Arc<LeafReads>,
     /// An update replaces all metadata of a consumer, so two at once would lose an entry.
-    pub(in crate::nats) annotation_lock: Arc<tokio::sync::Mutex<()>>,
+    pub(crate) annotation_lock: Arc<tokio::sync::Mutex<()>>,
     event_observer: EventObserver,
     reconnect_delay: Arc<ReconnectDelay>,
     closed: Arc<Notify>,
@@ -206,7 +206,7 @@ impl Connection {
 
     /// Lets `observer` follow the connection as if it had opened it. `None` if it would have missed
     /// a loss or a denial.
-    pub(crate) fn handed_to(self, observer: Arc<dyn Observer>) -> Option<Self> {
+    pub fn handed_to(self, observer: Arc<dyn Observer>) -> Option<Self> {
         if !self.is_connected() || self.connects() > 1 || self.denied.count() > 0 {
             return None;
         }
@@ -216,7 +216,7 @@ impl Connection {
     }
 
     /// Makes the timers and the polls of this connection follow its pipeline.
-    pub(crate) fn of_pipeline(mut self, activity: &Activity, shared_polls: &SharedPolls) -> Self {
+    pub fn of_pipeline(mut self, activity: &Activity, shared_polls: &SharedPolls) -> Self {
         self.activity = activity.clone();
         self.api.shared_polls = shared_polls.clone();
         self
@@ -229,19 +229,19 @@ impl Connection {
     }
 
     /// The size of the largest possible message, with its subject and reply subject.
-    pub(crate) fn largest_message(&self) -> usize {
+    pub fn largest_message(&self) -> usize {
         self.max_payload() + 1024
     }
 
     /// Sends a settlement, and does not wait for a response. Returns false if the client did not
     /// take it.
-    pub(in crate::nats) async fn settle(&self, reply: Bytes, payload: Bytes) -> bool {
+    pub(crate) async fn settle(&self, reply: Bytes, payload: Bytes) -> bool {
         self.settle_each(vec![(reply, payload)]).await
     }
 
     /// Sends several settlements (reply subject, payload) in order, with one deadline for all.
     /// Returns false if the client did not take all of them.
-    pub(in crate::nats) async fn settle_each(&self, settlements: Vec<(Bytes, Bytes)>) -> bool {
+    pub(crate) async fn settle_each(&self, settlements: Vec<(Bytes, Bytes)>) -> bool {
         let send = async {
             for (reply, payload) in settlements {
                 let Ok(subject) = Subject::try_from(reply) else {
@@ -267,7 +267,7 @@ impl Connection {
     }
 
     /// The number of lost connections so far. The receiver sees every later loss.
-    pub(in crate::nats) fn losses(&self) -> watch::Receiver<u64> {
+    pub(crate) fn losses(&self) -> watch::Receiver<u64> {
         self.losses.clone()
     }
 
@@ -280,7 +280,7 @@ impl Connection {
     }
 
     /// Asks for a durable.
-    pub(crate) async fn durable_info(
+    pub async fn durable_info(
         &self,
         stream: &str,
         durable: &str,
@@ -294,7 +294,7 @@ impl Connection {
     }
 
     /// The same connection with another observer.
-    pub(in crate::nats) fn with_observer(&self, observer: Arc<dyn Observer>) -> Self {
+    pub(crate) fn with_observer(&self, observer: Arc<dyn Observer>) -> Self {
         // The copy tracks its backlog separately, so that its pulls do not overwrite the backlog of
         // the main source.
         Self {
@@ -310,25 +310,25 @@ impl Connection {
     }
 
     /// The cause of the last lost connections is known, so the next reconnect need not wait long.
-    pub(in crate::nats) fn reset_reconnect_delay(&self) {
+    pub(crate) fn reset_reconnect_delay(&self) {
         self.reconnect_delay.reset();
     }
 
     /// The id of the server, and whether it belongs to a cluster.
-    pub(in crate::nats) fn server(&self) -> (String, bool) {
+    pub(crate) fn server(&self) -> (String, bool) {
         let info = self.client.server_info();
         (info.server_id, info.cluster.is_some())
     }
 
     /// Identifies the current connection: the server's id, and its number for this client.
-    pub(in crate::nats) fn identity(&self) -> (String, u64) {
+    pub(crate) fn identity(&self) -> (String, u64) {
         let info = self.client.server_info();
         (info.server_id, info.client_id)
     }
 
     /// Remembers the durable for the last request of [`close`](Self::close). The user may have the
     /// permission for this request only.
-    pub(in crate::nats) fn remember_durable(&self, stream: &str, durable: &str) {
+    pub(crate) fn remember_durable(&self, stream: &str, durable: &str) {
         let operation = format!("CONSUMER.INFO.{stream}.{durable}");
         *self.closing_operation.lock() = Some(operation);
     }
@@ -368,7 +368,7 @@ impl Connection {
 
     /// Whether the server has denied the reply subjects of this client. No response arrives any
     /// more. Only a new client subscribes again.
-    pub(in crate::nats) fn has_lost_inbox(&self) -> bool {
+    pub(crate) fn has_lost_inbox(&self) -> bool {
         self.denied.has_lost_subscription(&self.inbox_prefix)
     }
 }

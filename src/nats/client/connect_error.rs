@@ -4,15 +4,15 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use async_nats::Server;
+use jetsink_base::clock::{Clock as _, SystemClock};
+use jetsink_base::secret::{SecretSource, server_url};
+use jetsink_diagnostics::{Detail, KnownCause, NotReady};
+use jetsink_jetstream::connection::{ConnectionSettings, JetStreamApi, SignIn};
 use parking_lot::Mutex;
 use tracing::warn;
 
-use crate::base::clock::{Clock as _, SystemClock};
-use crate::base::secret::{SecretSource, server_url};
-use crate::diagnostics::{Detail, KnownCause, NotReady};
-use crate::nats::client::authentication;
-use crate::nats::client::connect::EventObserver;
-use crate::nats::settings::{ConnectionSettings, JetStreamApi, SignIn};
+use crate::client::authentication;
+use crate::client::connect::EventObserver;
 
 const UNRESOLVED_HOST: &str = "a host name in nats.servers cannot be resolved";
 
@@ -341,8 +341,9 @@ impl FailureReporter {
 mod tests {
     use std::sync::Arc;
 
+    use jetsink_base::secret::Secret;
+
     use super::*;
-    use crate::base::secret::Secret;
 
     fn settings(sign_in: SignIn) -> ConnectionSettings {
         ConnectionSettings {

@@ -8,16 +8,15 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use jetsink_base::input::{Input, SMALL_FILE};
+use jetsink_base::secret::server_url::{self, ServerError};
+use jetsink_base::secret::{Secret, SecretSource, kind_of};
+use jetsink_base::subject::SubjectPattern;
+use jetsink_base::{json, variable};
+use jetsink_jetstream::connection::{ConnectionSettings, JetStreamApi, SignIn, TlsSettings};
 use serde::Deserialize;
 
-use crate::base::input::{Input, SMALL_FILE};
-use crate::base::json;
-use crate::base::secret::server_url::{self, ServerError};
-use crate::base::secret::{Secret, SecretSource, kind_of};
-use crate::base::subject::SubjectPattern;
-use crate::base::variable;
-use crate::nats::error::NatsError;
-use crate::nats::settings::{ConnectionSettings, JetStreamApi, SignIn, TlsSettings};
+use crate::error::NatsError;
 
 /// A context file. Every key is optional, and an empty text means that it is not set. Keys that are
 /// missing here do not matter to jetsink.
@@ -75,7 +74,7 @@ pub fn apply_urls(urls: &str, settings: &mut ConnectionSettings) -> Result<(), N
 }
 
 /// The context that `nats context select` has chosen.
-pub(crate) fn selected_context() -> Option<String> {
+pub fn selected_context() -> Option<String> {
     let path = directory()?.with_extension("txt");
     let name = Input::File(&path).text(SMALL_FILE).ok()?;
     Some(name.trim().to_owned()).filter(|name| !name.is_empty())

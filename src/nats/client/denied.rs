@@ -12,7 +12,7 @@ const MAX_DENIALS: usize = 64;
 
 /// The last denials of one connection.
 #[derive(Debug, Default)]
-pub(in crate::nats) struct Denied {
+pub(crate) struct Denied {
     recent: Mutex<RecentDenials>,
     new_denial: Notify,
 }
@@ -28,7 +28,7 @@ struct RecentDenials {
 }
 
 impl Denied {
-    pub(in crate::nats) fn note(&self, text: &str) {
+    pub(crate) fn note(&self, text: &str) {
         let mut recent = self.recent.lock();
         if recent.texts.len() == MAX_DENIALS {
             recent.texts.pop_front();
@@ -43,14 +43,14 @@ impl Denied {
     }
 
     /// The number of denials so far. A request that is sent now can only be denied by a later one.
-    pub(in crate::nats) fn count(&self) -> u64 {
+    pub(crate) fn count(&self) -> u64 {
         let recent = self.recent.lock();
         recent.dropped + u64::try_from(recent.texts.len()).unwrap_or(u64::MAX)
     }
 
     /// Whether a subscription below this prefix was denied. The client does not subscribe again,
     /// even when it is permitted later.
-    pub(in crate::nats) fn has_lost_subscription(&self, prefix: &str) -> bool {
+    pub(crate) fn has_lost_subscription(&self, prefix: &str) -> bool {
         let below = format!("for Subscription to \"{prefix}.");
         self.recent
             .lock()
@@ -61,7 +61,7 @@ impl Denied {
 
     /// Waits until one of these subjects is denied. The first `earlier_denials` denials do not
     /// count. A subject that ends with a dot stands for everything below it.
-    pub(in crate::nats) async fn wait_for(&self, earlier_denials: u64, subjects: &[&str]) {
+    pub(crate) async fn wait_for(&self, earlier_denials: u64, subjects: &[&str]) {
         loop {
             let new_denial = self.new_denial.notified();
             tokio::pin!(new_denial);
@@ -75,7 +75,7 @@ impl Denied {
     }
 
     /// Whether one of these subjects is among the denials after the first `earlier_denials`.
-    pub(in crate::nats) fn has_since(&self, earlier_denials: u64, subjects: &[&str]) -> bool {
+    pub(crate) fn has_since(&self, earlier_denials: u64, subjects: &[&str]) -> bool {
         let recent = self.recent.lock();
         let skipped =
             usize::try_from(earlier_denials.saturating_sub(recent.dropped)).unwrap_or(usize::MAX);

@@ -24,26 +24,26 @@ const MAX_ROUND_TRIP: Duration = Duration::from_secs(1);
 
 /// What the client has received so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::nats) struct Traffic {
-    pub(in crate::nats) bytes: u64,
+pub(crate) struct Traffic {
+    pub(crate) bytes: u64,
     messages: u64,
 }
 
 impl Traffic {
     /// Whether data has arrived since `before`.
-    pub(in crate::nats) const fn has_flowed(self, before: Self) -> bool {
+    pub(crate) const fn has_flowed(self, before: Self) -> bool {
         self.bytes.saturating_sub(before.bytes) >= MIN_BYTES
     }
 
     /// Whether everything since `before` is a part of one large message.
-    pub(in crate::nats) const fn is_within_message(self, before: Self) -> bool {
+    pub(crate) const fn is_within_message(self, before: Self) -> bool {
         self.has_flowed(before) && self.messages == before.messages
     }
 }
 
 /// The incoming traffic of a connection.
 #[derive(Debug)]
-pub(in crate::nats) struct Link {
+pub(crate) struct Link {
     statistics: Arc<Statistics>,
     /// The bytes that open pulls can still bring while the durable has a backlog; otherwise 0.
     backlog: AtomicU64,
@@ -60,7 +60,7 @@ impl Link {
         }
     }
 
-    pub(in crate::nats) fn traffic(&self) -> Traffic {
+    pub(crate) fn traffic(&self) -> Traffic {
         Traffic {
             bytes: self.statistics.in_bytes.load(Ordering::Relaxed),
             messages: self.statistics.in_messages.load(Ordering::Relaxed),
@@ -68,18 +68,18 @@ impl Link {
     }
 
     /// Notes how many bytes of deliveries can be ahead of a response.
-    pub(in crate::nats) fn set_backlog(&self, bytes: usize) {
+    pub(crate) fn set_backlog(&self, bytes: usize) {
         self.backlog
             .store(u64::try_from(bytes).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
     /// The time that a response takes when it does not wait for the link.
-    pub(in crate::nats) fn round_trip(&self) -> Duration {
+    pub(crate) fn round_trip(&self) -> Duration {
         Duration::from_micros(self.round_trip.load(Ordering::Relaxed))
     }
 
     /// Sends a request, and learns the round trip from it if it succeeds.
-    pub(in crate::nats) async fn measure<T, E>(
+    pub(crate) async fn measure<T, E>(
         &self,
         request: impl Future<Output = Result<T, E>>,
     ) -> Result<T, E> {
@@ -99,7 +99,7 @@ impl Link {
 
     /// Waits for a response; `None` after `limit`. The limit is extended while data arrives that
     /// can be ahead of the response.
-    pub(in crate::nats) async fn timeout<T>(
+    pub(crate) async fn timeout<T>(
         &self,
         limit: Duration,
         response: impl Future<Output = T>,

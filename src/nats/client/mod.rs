@@ -13,6 +13,5 @@ mod placeholder;
 mod reconnect;
 pub(super) mod requests;
 mod self_signed;
-pub(super) mod settings;
 pub(super) mod shared_polls;
 mod tls_files;

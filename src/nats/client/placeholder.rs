@@ -7,8 +7,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_nats::ServerInfo;
-
-use crate::jetstream::api::{ConsumerInfo, SequenceInfo};
+use jetsink_jetstream::api::{ConsumerInfo, SequenceInfo};
 
 /// Remembers whether one JetStream API belongs to a cluster.
 #[derive(Debug, Default)]

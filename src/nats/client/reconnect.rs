@@ -6,10 +6,9 @@
 
 use std::time::Duration;
 
+use jetsink_base::backoff::{Backoff, Rng};
 use parking_lot::Mutex;
 use tokio::time::Instant;
-
-use crate::base::backoff::{Backoff, Rng};
 
 const BACKOFF: Backoff = Backoff {
     initial: Duration::from_millis(400),

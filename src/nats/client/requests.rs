@@ -11,14 +11,14 @@ use async_nats::{
 };
 use bytes::Bytes;
 use futures_util::StreamExt as _;
+use jetsink_jetstream::api::PubAck;
+use jetsink_message::envelope::Headers;
 use serde_json::json;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
-use crate::jetstream::api::PubAck;
-use crate::message::envelope::Headers;
-use crate::nats::client::connect::Connection;
-use crate::nats::error::NatsError;
+use crate::client::connect::Connection;
+use crate::error::NatsError;
 
 /// The number of a request.
 pub type Ticket = u64;
@@ -42,7 +42,7 @@ pub enum Answer {
 
 impl Answer {
     /// The stream and sequence of the message that already had the id of the published one.
-    pub(crate) fn duplicate_of(&self) -> Option<(&str, u64)> {
+    pub fn duplicate_of(&self) -> Option<(&str, u64)> {
         match self {
             Self::Published(Ok(stored)) if stored.duplicate => {
                 Some((&stored.stream, stored.sequence))
@@ -60,9 +60,9 @@ pub struct Stored {
     /// Its sequence. For a duplicate, the sequence of the first message.
     pub sequence: u64,
     /// The stream already had a message with this id.
-    pub duplicate: bool,
+    pub(crate) duplicate: bool,
     /// The domain of the stream.
-    pub domain: Option<String>,
+    pub(crate) domain: Option<String>,
 }
 
 /// Why a request failed after jetsink had sent it.
@@ -151,7 +151,7 @@ impl Requests {
 
     /// Whether the connection is down, or was lost since the open requests were sent. The client
     /// would send a further request after it has reconnected, ahead of those that were lost.
-    pub(crate) fn is_interrupted(&self) -> bool {
+    pub fn is_interrupted(&self) -> bool {
         let was_lost = !self.waiting.is_empty() && self.losses.has_changed().unwrap_or(true);
         was_lost || !self.connection.is_connected()
     }

@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use async_nats::ServerAddr;
+use jetsink_base::tls::{TrustStore, Trusted, Verifier, VerifyMode};
+use jetsink_jetstream::connection::TlsSettings;
 use rustls::client::{ResolvesClientCert, Resumption, verify_server_name};
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -13,9 +15,7 @@ use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, Error, SignatureScheme};
 use tracing::warn;
 
-use super::settings::TlsSettings;
 use super::tls_files;
-use crate::base::tls::{TrustStore, Trusted, Verifier, VerifyMode};
 
 /// `None` if no trusted certificate names one of the servers.
 pub(super) fn client_config(tls: &TlsSettings, servers: &[ServerAddr]) -> Option<ClientConfig> {

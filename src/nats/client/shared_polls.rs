@@ -8,17 +8,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use jetsink_jetstream::connection::ConnectionSettings;
 use parking_lot::Mutex;
 use tokio::time::Instant;
-
-use super::settings::ConnectionSettings;
 
 /// A shared response delays an alarm by at most this time.
 const MAX_AGE: Duration = Duration::from_secs(1);
 
 /// The recent responses that one user has received from one JetStream API, by operation.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct SharedPolls(Arc<Mutex<HashMap<String, (Instant, Bytes)>>>);
+pub struct SharedPolls(Arc<Mutex<HashMap<String, (Instant, Bytes)>>>);
 
 impl SharedPolls {
     pub(super) fn recent(&self, operation: &str) -> Option<Bytes> {
@@ -38,10 +37,10 @@ impl SharedPolls {
 
 /// The shared polls of a daemon, for each combination of servers and credentials.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct PollGroups(Arc<Mutex<Vec<(ConnectionSettings, SharedPolls)>>>);
+pub struct PollGroups(Arc<Mutex<Vec<(ConnectionSettings, SharedPolls)>>>);
 
 impl PollGroups {
-    pub(crate) fn join(&self, ours: &ConnectionSettings) -> SharedPolls {
+    pub fn join(&self, ours: &ConnectionSettings) -> SharedPolls {
         let mut groups = self.0.lock();
         groups.retain(|(_, polls)| Arc::strong_count(&polls.0) > 1);
         let same = groups

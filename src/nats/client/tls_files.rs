@@ -3,17 +3,17 @@
 
 use std::path::Path;
 
+use jetsink_base::input::{CERTIFICATES, Input, InputError, decode};
+use jetsink_base::secret::SecretSource;
+use jetsink_base::tls::client_certificate_fault;
+use jetsink_jetstream::connection::TlsSettings;
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use zeroize::Zeroizing;
 
-use crate::base::input::{CERTIFICATES, Input, InputError, decode};
-use crate::base::secret::SecretSource;
-use crate::base::tls::client_certificate_fault;
-use crate::nats::error::NatsError;
-use crate::nats::settings::TlsSettings;
+use crate::error::NatsError;
 
 /// Reads the files of `[nats.tls]`.
 ///

@@ -6,26 +6,27 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_delivery::{
+    BoxFuture, DeadLetterError, DeadLetterPublisher, PublishReceipt, Rejection,
+};
+use jetsink_message::envelope::Envelope;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
 use super::publish::{NatsPublisher, NoDeadLetters};
-use crate::base::clock::Timestamp;
-use crate::delivery::{BoxFuture, DeadLetterError, DeadLetterPublisher, PublishReceipt, Rejection};
-use crate::message::envelope::Envelope;
-use crate::nats::error::NatsError;
+use crate::error::NatsError;
 
 const SEARCH_INTERVAL: Duration = Duration::from_secs(5);
 /// The letters of a burst share one failed creation.
 const CREATION_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Creates the dead-letter stream. The error is a text for the operator.
-pub(crate) type StreamCreator =
-    Box<dyn Fn() -> BoxFuture<'static, Result<(), String>> + Send + Sync>;
+pub type StreamCreator = Box<dyn Fn() -> BoxFuture<'static, Result<(), String>> + Send + Sync>;
 
 /// Fails each publish, like [`NoDeadLetters`], until a usable stream captures the subject.
-pub(crate) struct AwaitedPublisher {
+pub struct AwaitedPublisher {
     publisher: Arc<NatsPublisher>,
     /// `None` if somebody else must create the stream.
     creator: Option<StreamCreator>,
@@ -36,7 +37,7 @@ pub(crate) struct AwaitedPublisher {
 }
 
 impl AwaitedPublisher {
-    pub(crate) fn new(publisher: Arc<NatsPublisher>, creator: Option<StreamCreator>) -> Self {
+    pub fn new(publisher: Arc<NatsPublisher>, creator: Option<StreamCreator>) -> Self {
         Self {
             publisher,
             creator,
@@ -47,7 +48,7 @@ impl AwaitedPublisher {
     }
 
     /// Waits for the stream, and then watches it. Runs until it is dropped.
-    pub(crate) async fn watch(self: Arc<Self>) {
+    pub async fn watch(self: Arc<Self>) {
         while !self.has_stream() && self.find_stream().await.is_err() {
             sleep(SEARCH_INTERVAL).await;
         }

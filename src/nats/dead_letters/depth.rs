@@ -4,14 +4,14 @@
 //! reads its messages, each once until one of them is deleted.
 
 use futures_util::StreamExt as _;
+use jetsink_dead_letter::{Form, SubjectToken, summarise};
+use jetsink_jetstream::api::StreamInfo;
 use serde_json::json;
 
 use super::publish::NatsPublisher;
 use super::stream::DeadLetterStream;
-use crate::dead_letter::{Form, SubjectToken, summarise};
-use crate::jetstream::api::StreamInfo;
-use crate::nats::error::ApiError;
-use crate::nats::streams::stored::StreamReader;
+use crate::error::ApiError;
+use crate::streams::stored::StreamReader;
 
 /// A subject with more messages is not read, and all of them count.
 const MAX_SCANNED_MESSAGES: u64 = 1000;

@@ -7,16 +7,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use jetsink_delivery::{DeadLetterError, Gate};
+use jetsink_message::envelope::{Envelope, Identity};
 use parking_lot::Mutex;
-
-use crate::delivery::{DeadLetterError, Gate};
-use crate::message::envelope::{Envelope, Identity};
 
 /// Beyond this size, ciphertexts are forgotten, and their letters may be stored twice.
 const MAX_UNCONFIRMED_BYTES: usize = 16 << 20;
 
 /// The encryption rules, and the ciphertexts of the letters that are not confirmed yet.
-pub(crate) struct LetterEncryption {
+pub struct LetterEncryption {
     gate: Arc<dyn Gate>,
     unconfirmed: Mutex<Unconfirmed>,
 }
@@ -30,7 +29,7 @@ struct Unconfirmed {
 }
 
 impl LetterEncryption {
-    pub(crate) fn new(gate: Arc<dyn Gate>) -> Self {
+    pub fn new(gate: Arc<dyn Gate>) -> Self {
         Self {
             gate,
             unconfirmed: Mutex::default(),

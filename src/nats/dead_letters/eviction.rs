@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
+use jetsink_delivery::DeadLetterError;
+use jetsink_jetstream::api::StreamInfo;
+use jetsink_jetstream::preflight::{Footprint, Headroom};
 use serde_json::json;
 use tokio::sync::{Mutex, RwLock, RwLockReadGuard};
 use tokio::time::Instant;
 
-use crate::delivery::DeadLetterError;
-use crate::jetstream::api::StreamInfo;
-use crate::jetstream::preflight::{Footprint, Headroom};
-use crate::nats::client::connect::Connection;
-use crate::nats::error::ApiError;
+use crate::client::connect::Connection;
+use crate::error::ApiError;
 
 /// After this time, a reading may lack too many letters of other publishers.
 const MAX_READING_AGE: Duration = Duration::from_millis(250);
@@ -58,7 +58,7 @@ impl EvictionGuard {
 
 impl Connection {
     /// Reads how much room a stream has for dead letters whose subjects match `pattern`.
-    pub(crate) async fn headroom(&self, stream: &str, pattern: &str) -> Result<Headroom, ApiError> {
+    pub async fn headroom(&self, stream: &str, pattern: &str) -> Result<Headroom, ApiError> {
         let mut info = self.api.stream(stream).await?;
         if info.config.evicts_per_subject() {
             let is_renamed = info.config.subject_transform.is_some();

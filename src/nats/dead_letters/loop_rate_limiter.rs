@@ -6,10 +6,9 @@
 
 use std::time::Duration;
 
+use jetsink_base::clock::Timestamp;
 use parking_lot::Mutex;
 use tokio::time::Instant;
-
-use crate::base::clock::Timestamp;
 
 /// Each dead letter waits this long on its stream.
 const MIN_AGE: Duration = Duration::from_secs(60);

@@ -6,28 +6,30 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use async_nats::{HeaderMap, HeaderName, Request, RequestErrorKind};
+use jetsink_base::clock::Timestamp;
+use jetsink_base::reason::Stage;
+use jetsink_dead_letter::{
+    Circumstances, Letter, LetterSubject, MAX_DEPTH, Part, SizeBudget, TooLarge, author, depth,
+    render_with,
+};
+use jetsink_delivery::{
+    BoxFuture, DeadLetterError, DeadLetterPublisher, PublishReceipt, Rejection,
+};
+use jetsink_jetstream::api::PubAck;
+use jetsink_jetstream::preflight::{Footprint, assess_redacted};
+use jetsink_message::envelope::Envelope;
 use parking_lot::RwLock;
 use tokio::sync::{Mutex, RwLockReadGuard};
 use tracing::{debug, info, warn};
 
-use crate::base::clock::Timestamp;
-use crate::base::reason::Stage;
-use crate::dead_letter::{
-    Circumstances, Letter, LetterSubject, MAX_DEPTH, Part, SizeBudget, TooLarge, author, depth,
-    render_with,
-};
-use crate::delivery::{BoxFuture, DeadLetterError, DeadLetterPublisher, PublishReceipt, Rejection};
-use crate::jetstream::api::PubAck;
-use crate::jetstream::preflight::{Footprint, assess_redacted};
-use crate::message::envelope::Envelope;
-use crate::nats::dead_letters::encryption::LetterEncryption;
-use crate::nats::dead_letters::eviction::EvictionGuard;
-use crate::nats::dead_letters::loop_rate_limiter::LoopRateLimiter;
-use crate::nats::dead_letters::stream::DeadLetterStream;
-use crate::nats::durable::bind::BoundConsumer;
-use crate::nats::error::NatsError;
-use crate::nats::settings::PublisherSettings;
-use crate::nats::{PublishTarget, Stored, WrongStream};
+use crate::dead_letters::encryption::LetterEncryption;
+use crate::dead_letters::eviction::EvictionGuard;
+use crate::dead_letters::loop_rate_limiter::LoopRateLimiter;
+use crate::dead_letters::stream::DeadLetterStream;
+use crate::durable::bind::BoundConsumer;
+use crate::error::NatsError;
+use crate::settings::PublisherSettings;
+use crate::{PublishTarget, Stored, WrongStream};
 
 /// Publishes the dead letters of one durable.
 ///
@@ -86,7 +88,7 @@ impl NatsPublisher {
     }
 
     /// Encrypts the payloads that a rule covers.
-    pub(crate) fn with_encryption(self, encryption: Arc<LetterEncryption>) -> Self {
+    pub fn with_encryption(self, encryption: Arc<LetterEncryption>) -> Self {
         Self {
             encryption: Some(encryption),
             ..self

@@ -5,14 +5,14 @@
 //! message. So it reads the stored message and compares it with the dead letter. A large dead
 //! letter is published as several parts.
 
+use jetsink_dead_letter::{Letter, Part, carries_the_same, part, summarise};
+use jetsink_delivery::{DeadLetterError, PublishReceipt};
 use tracing::warn;
 
-use crate::dead_letter::{Letter, Part, carries_the_same, part, summarise};
-use crate::delivery::{DeadLetterError, PublishReceipt};
-use crate::nats::ApiError;
-use crate::nats::dead_letters::publish::NatsPublisher;
-use crate::nats::dead_letters::stream::DeadLetterStream;
-use crate::nats::streams::stored::{StreamReader, found};
+use crate::ApiError;
+use crate::dead_letters::publish::NatsPublisher;
+use crate::dead_letters::stream::DeadLetterStream;
+use crate::streams::stored::{StreamReader, found};
 
 impl NatsPublisher {
     /// Compares a part of a dead letter (`number`, from 0) with the stored message. Publishes the

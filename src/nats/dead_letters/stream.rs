@@ -3,17 +3,18 @@
 
 use std::sync::atomic::Ordering;
 
-use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::diagnostics::{Finding, Level};
-use crate::jetstream::api::{StreamConfig, StreamInfo};
-use crate::jetstream::preflight::{
+use jetsink_base::clock::{Clock as _, SystemClock, Timestamp};
+use jetsink_diagnostics::{Finding, Level};
+use jetsink_jetstream::api::{StreamConfig, StreamInfo};
+use jetsink_jetstream::preflight::{
     Footprint, Headroom, LettersStream, captured_elsewhere, enlarge_command,
     judge_dead_letter_stream, limits_in_words, missing_dead_letter_stream, percent,
 };
-use crate::nats::client::connect::Connection;
-use crate::nats::dead_letters::publish::NatsPublisher;
-use crate::nats::error::{ApiError, NatsError};
-use crate::telemetry::StreamLimit;
+use jetsink_telemetry::StreamLimit;
+
+use crate::client::connect::Connection;
+use crate::dead_letters::publish::NatsPublisher;
+use crate::error::{ApiError, NatsError};
 
 /// The stream that keeps dead letters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

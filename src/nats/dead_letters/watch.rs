@@ -4,15 +4,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::activity::QuietSleep;
+use jetsink_base::backoff::{Backoff, Rng};
+use jetsink_diagnostics::NotReady;
 use tokio::time::timeout;
 
-use crate::base::activity::QuietSleep;
-use crate::base::backoff::{Backoff, Rng};
-use crate::diagnostics::NotReady;
-use crate::nats::client::alarm::Alarm;
-use crate::nats::dead_letters::depth::Depth;
-use crate::nats::dead_letters::publish::NatsPublisher;
-use crate::nats::dead_letters::stream::Availability;
+use crate::client::alarm::Alarm;
+use crate::dead_letters::depth::Depth;
+use crate::dead_letters::publish::NatsPublisher;
+use crate::dead_letters::stream::Availability;
 
 /// The time between two checks of a stream that accepts dead letters. Readiness changes within ten
 /// seconds, also if two checks time out.

@@ -4,9 +4,10 @@
 //! Such a binding has a stand-in for the durable's state. The binding ends when a durable of that
 //! name appears.
 
-use crate::jetstream::api::{ConsumerConfig, ConsumerInfo};
-use crate::nats::durable::bind::{BindPlan, BoundConsumer};
-use crate::nats::settings::{ConsumerSettings, OnGone};
+use jetsink_jetstream::api::{ConsumerConfig, ConsumerInfo};
+
+use crate::durable::bind::{BindPlan, BoundConsumer};
+use crate::settings::{ConsumerSettings, OnGone};
 
 /// The creation time of the stand-in, which no real durable has.
 const NEVER_CREATED: &str = "never";
@@ -36,7 +37,7 @@ pub(super) fn is_stand_in(info: &ConsumerInfo) -> bool {
 
 impl BoundConsumer {
     /// Whether this is the binding of a watcher whose durable does not exist.
-    pub(crate) fn is_absent(&self) -> bool {
+    pub fn is_absent(&self) -> bool {
         is_stand_in(&self.info)
     }
 }

@@ -5,47 +5,46 @@
 
 use std::sync::Arc;
 
-use tracing::{debug, info};
-
-use crate::base::subject::without_partition;
-use crate::jetstream::api::{ConsumerInfo, RECORD_KEY, StreamInfo, nanoseconds, version};
-use crate::jetstream::preflight::{
+use jetsink_base::subject::without_partition;
+use jetsink_jetstream::api::{ConsumerInfo, RECORD_KEY, StreamInfo, nanoseconds, version};
+use jetsink_jetstream::preflight::{
     IMPOSED_REMEDY, ack_all_needs_own_api, ack_all_refused, imposed_threshold, judge_ack_all,
     unwatchable, vanished_durable, waiting_work_queue,
 };
-use crate::message::envelope::{Incarnation, SourceNames};
-use crate::nats::client::connect::Connection;
-use crate::nats::durable::absent;
-use crate::nats::durable::drift::differences;
-use crate::nats::durable::fields::{new_configuration, policy_of};
-use crate::nats::durable::guard::Guard;
-use crate::nats::durable::limits::send_new;
-use crate::nats::durable::metadata;
-use crate::nats::durable::namesake::refuse_name_collision;
-use crate::nats::durable::reconcile::reconcile_at_start;
-use crate::nats::durable::resume::Resumption;
-use crate::nats::durable::sole_client::refuse_other_client;
-use crate::nats::error::{ApiError, NatsError};
-use crate::nats::isolation::quarantine::Quarantine;
-use crate::nats::isolation::refusal::refuse_malformed;
-use crate::nats::partitions::own_pulls::OwnPulls;
-use crate::nats::settings::{BindMode, ConsumerSettings};
-use crate::nats::streams::likely::unknown_stream;
+use jetsink_message::envelope::{Incarnation, SourceNames};
+use tracing::{debug, info};
+
+use crate::client::connect::Connection;
+use crate::durable::drift::differences;
+use crate::durable::fields::{new_configuration, policy_of};
+use crate::durable::guard::Guard;
+use crate::durable::limits::send_new;
+use crate::durable::namesake::refuse_name_collision;
+use crate::durable::reconcile::reconcile_at_start;
+use crate::durable::resume::Resumption;
+use crate::durable::sole_client::refuse_other_client;
+use crate::durable::{absent, metadata};
+use crate::error::{ApiError, NatsError};
+use crate::isolation::quarantine::Quarantine;
+use crate::isolation::refusal::refuse_malformed;
+use crate::partitions::own_pulls::OwnPulls;
+use crate::settings::{BindMode, ConsumerSettings};
+use crate::streams::likely::unknown_stream;
 
 /// A durable that was verified on this connection: a pull consumer as the configuration says.
 #[derive(Clone, Debug)]
 pub struct BoundConsumer {
-    pub(in crate::nats) connection: Connection,
+    pub(crate) connection: Connection,
     /// Verifies after each reconnect that the durable was not replaced or restored.
-    pub(in crate::nats) guard: Arc<Guard>,
-    pub(in crate::nats) names: Arc<SourceNames>,
+    pub(crate) guard: Arc<Guard>,
+    pub(crate) names: Arc<SourceNames>,
     /// The known malformed messages, whose delivery ends the connection.
-    pub(in crate::nats) quarantine: Arc<Quarantine>,
+    pub(crate) quarantine: Arc<Quarantine>,
     partition: Option<u32>,
     /// The durable is an application's, and jetsink only watches it.
-    pub(in crate::nats) is_watched: bool,
+    pub(crate) is_watched: bool,
     /// The count of this pipeline's open pulls, which tells them from those of other daemons.
-    pub(crate) own_pulls: OwnPulls,
+    pub own_pulls: OwnPulls,
     /// The state of the durable at the time of the bind.
     pub info: Arc<ConsumerInfo>,
     /// The stream of the durable. `None` if STREAM.INFO failed, for example because the user lacks
@@ -65,12 +64,12 @@ impl BoundConsumer {
     }
 
     /// Whether it is the durable of one partition (`consumer.partitions`).
-    pub(in crate::nats) const fn is_partition(&self) -> bool {
+    pub(crate) const fn is_partition(&self) -> bool {
         self.partition.is_some()
     }
 
     /// The subject of one of its messages as it was published: without the token of a partition.
-    pub(in crate::nats) fn as_published(&self, stored: String) -> String {
+    pub(crate) fn as_published(&self, stored: String) -> String {
         without_partition(stored, self.partition)
     }
 
@@ -81,7 +80,7 @@ impl BoundConsumer {
     }
 
     /// The server's latest response about this durable, and not about another of its name.
-    pub(in crate::nats) fn last_seen(&self) -> Arc<ConsumerInfo> {
+    pub(crate) fn last_seen(&self) -> Arc<ConsumerInfo> {
         let latest = Arc::clone(&self.guard.responses().borrow().info);
         if self.guard.is_same(&latest) {
             latest
@@ -92,7 +91,7 @@ impl BoundConsumer {
 
     /// The earliest time at which its stream is known to have existed, in nanoseconds since 1970;
     /// `None` without the permission to read the stream. A durable is never older than its stream.
-    pub(crate) fn stream_exists_since(&self) -> Option<i64> {
+    pub fn stream_exists_since(&self) -> Option<i64> {
         let since = self.stream.as_ref()?.exists_since();
         if self.is_absent() {
             return Some(since);
@@ -427,7 +426,7 @@ pub(super) async fn create(
 
 /// Refuses settings that an old server would ignore. The durable would deliver everything, or to
 /// everybody.
-pub(in crate::nats) fn refuse_what_old_server_ignores(
+pub(crate) fn refuse_what_old_server_ignores(
     connection: &Connection,
     settings: &ConsumerSettings,
 ) -> Result<(), NatsError> {

@@ -4,16 +4,12 @@
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::nats::client::api::Api;
-use crate::nats::error::ApiError;
+use crate::client::api::Api;
+use crate::error::ApiError;
 
 /// The API operations, in the order in which they are tried: the current form, the current form
 /// with the filter, and the form of servers below 2.9.
-pub(in crate::nats) fn create_operations(
-    stream: &str,
-    durable: &str,
-    filter: Option<&str>,
-) -> Vec<String> {
+pub(crate) fn create_operations(stream: &str, durable: &str, filter: Option<&str>) -> Vec<String> {
     let current = format!("CONSUMER.CREATE.{stream}.{durable}");
     let with_filter = filter
         .filter(|filter| !filter.is_empty())
@@ -30,7 +26,7 @@ pub(in crate::nats) fn create_operations(
 ///
 /// # Errors
 /// The server refuses. If no subject reaches it, the error is that of the first one.
-pub(in crate::nats) async fn send_configuration<T: DeserializeOwned>(
+pub(crate) async fn send_configuration<T: DeserializeOwned>(
     api: &Api,
     (stream, durable): (&str, &str),
     config: Value,

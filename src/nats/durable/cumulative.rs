@@ -12,22 +12,22 @@
 
 use std::collections::{HashSet, VecDeque};
 
+use jetsink_delivery::{Settlement, SettlementKind};
+use jetsink_jetstream::api::{ConsumerInfo, SequenceInfo};
+use jetsink_message::envelope::Identity;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::delivery::{Settlement, SettlementKind};
-use crate::jetstream::api::{ConsumerInfo, SequenceInfo};
-use crate::message::envelope::Identity;
-use crate::nats::reply::DeliveryFacts;
+use crate::reply::DeliveryFacts;
 
 /// The deliveries of one binding that are not acknowledged. The source and the acker share it.
 #[derive(Debug)]
-pub(in crate::nats) struct Cumulative {
+pub(crate) struct Cumulative {
     state: Mutex<State>,
     /// Counts the changes, for those who wait for an acknowledgement.
     changes: watch::Sender<u64>,
     /// Locked while jetsink sends an acknowledgement, so that it sends one at a time.
-    pub(in crate::nats) sending: tokio::sync::Mutex<()>,
+    pub(crate) sending: tokio::sync::Mutex<()>,
 }
 
 #[derive(Debug, Default)]
@@ -51,9 +51,9 @@ struct State {
 
 /// A delivery, by its consumer sequence and the stream sequence of its message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(in crate::nats) struct Position {
-    pub(in crate::nats) delivery: u64,
-    pub(in crate::nats) message: u64,
+pub(crate) struct Position {
+    pub(crate) delivery: u64,
+    pub(crate) message: u64,
 }
 
 impl From<&SequenceInfo> for Position {
@@ -73,7 +73,7 @@ struct Delivery {
 
 /// The next step of the acker after it has recorded settlements.
 #[derive(Debug, PartialEq, Eq)]
-pub(in crate::nats) enum Next {
+pub(crate) enum Next {
     /// Everything up to this delivery is settled: acknowledge it.
     Acknowledge(Position),
     /// Wait for a change: an earlier message is not settled.
@@ -87,7 +87,7 @@ pub(in crate::nats) enum Next {
 
 impl Cumulative {
     /// A durable on which nothing is unacknowledged.
-    pub(in crate::nats) fn new(info: &ConsumerInfo) -> Self {
+    pub(crate) fn new(info: &ConsumerInfo) -> Self {
         let (last, floor) = (info.delivered.consumer_seq, Position::from(&info.ack_floor));
         let state = State {
             last_delivery: last,
@@ -103,7 +103,7 @@ impl Cumulative {
 
     /// Notes a delivery. The binding ends if it is a repeated one, or if one before it did not
     /// arrive.
-    pub(in crate::nats) fn arrived(&self, facts: DeliveryFacts) {
+    pub(crate) fn arrived(&self, facts: DeliveryFacts) {
         let mut state = self.state.lock();
         let identity = Identity {
             sequence: facts.stream_sequence,
@@ -136,7 +136,7 @@ impl Cumulative {
     }
 
     /// Notes settlements. Returns the highest stream sequence among them.
-    pub(in crate::nats) fn settled(&self, settlements: &[Settlement]) -> u64 {
+    pub(crate) fn settled(&self, settlements: &[Settlement]) -> u64 {
         let mut state = self.state.lock();
         let State {
             unacknowledged,
@@ -172,7 +172,7 @@ impl Cumulative {
     }
 
     /// What to do so that everything up to this stream sequence is acknowledged.
-    pub(in crate::nats) fn next(&self, last_sequence: u64) -> Next {
+    pub(crate) fn next(&self, last_sequence: u64) -> Next {
         let state = self.state.lock();
         if state.ended {
             return Next::Ended;
@@ -199,7 +199,7 @@ impl Cumulative {
     /// taken messages, and the next consumer sequence followed by chance. If the floor is one of
     /// them, the same messages follow it. The server raises the floor itself when the stream
     /// removes a message that is not acknowledged.
-    pub(in crate::nats) fn accept_ack_floor(&self, floor: &SequenceInfo) -> bool {
+    pub(crate) fn accept_ack_floor(&self, floor: &SequenceInfo) -> bool {
         let (mut state, floor) = (self.state.lock(), Position::from(floor));
         let is_known = floor == state.acknowledged || state.index_of(floor).is_some();
         if is_known && !state.ended {
@@ -209,31 +209,31 @@ impl Cumulative {
     }
 
     /// The server has confirmed the acknowledgement of this delivery.
-    pub(in crate::nats) fn acknowledged(&self, position: Position) {
+    pub(crate) fn acknowledged(&self, position: Position) {
         self.state.lock().settle_up_to(position);
         self.notify_change();
     }
 
     /// Notes that jetsink stops and its last pull has ended. jetsink still acknowledges the
     /// messages that it has received.
-    pub(in crate::nats) fn finish(&self) {
+    pub(crate) fn finish(&self) {
         self.state.lock().finished = true;
         self.notify_change();
     }
 
     /// Ends the binding: the server can have deliveries that did not arrive.
-    pub(in crate::nats) fn end(&self) {
+    pub(crate) fn end(&self) {
         self.state.lock().ended = true;
         self.notify_change();
     }
 
     /// Whether the durable must be reset before more messages can be acknowledged.
-    pub(in crate::nats) fn has_ended(&self) -> bool {
+    pub(crate) fn has_ended(&self) -> bool {
         self.state.lock().ended
     }
 
     /// Sees every later change.
-    pub(in crate::nats) fn changes(&self) -> watch::Receiver<u64> {
+    pub(crate) fn changes(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
     }
 
@@ -279,10 +279,12 @@ impl State {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_base::clock::Timestamp;
+    use jetsink_delivery::Received;
+    use jetsink_doubles::builders::Deliver as _;
+    use jetsink_message::envelope::builder;
+
     use super::*;
-    use crate::base::clock::Timestamp;
-    use crate::delivery::Received;
-    use crate::testing::builders;
 
     /// A binding that has delivered these stream sequences, each for the first time.
     fn delivered(sequences: &[u64]) -> Cumulative {
@@ -314,12 +316,12 @@ mod tests {
     }
 
     fn message(sequence: u64) -> Received {
-        builders::envelope(sequence).received()
+        builder::envelope(sequence).received()
     }
 
     /// As if the sink had stored the message.
     fn settle(cumulative: &Cumulative, sequence: u64) -> Next {
-        let marker = builders::envelope(sequence)
+        let marker = builder::envelope(sequence)
             .payload("")
             .header("Nats-Marker-Reason", "MaxAge")
             .received();

@@ -1,14 +1,12 @@
 //! Compares an existing durable with the configuration.
 
-use crate::jetstream::api::ConsumerConfig;
-use crate::nats::durable::fields::{Field, PINNED_CLIENT, compare};
-use crate::nats::settings::{ConsumerSettings, HeadersOnly};
+use jetsink_jetstream::api::ConsumerConfig;
+
+use crate::durable::fields::{Field, PINNED_CLIENT, compare};
+use crate::settings::{ConsumerSettings, HeadersOnly};
 
 /// All differences between the durable and the file, as `field: the server has …, the configuration says …`.
-pub(in crate::nats) fn differences(
-    settings: &ConsumerSettings,
-    config: &ConsumerConfig,
-) -> Vec<String> {
+pub(crate) fn differences(settings: &ConsumerSettings, config: &ConsumerConfig) -> Vec<String> {
     if settings.watches() {
         return Vec::new();
     }

@@ -4,12 +4,11 @@
 
 use std::time::Duration;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_jetstream::api::{ConsumerConfig, DurableStart, PIPELINE_DESCRIPTION, nanoseconds};
 use serde_json::{Map, Value, json};
 
-use crate::base::clock::Timestamp;
-use crate::jetstream::api::PIPELINE_DESCRIPTION;
-use crate::jetstream::api::{ConsumerConfig, DurableStart, nanoseconds};
-use crate::nats::settings::{ConsumerSettings, ConsumerStorage, DeliverPolicy, HeadersOnly};
+use crate::settings::{ConsumerSettings, ConsumerStorage, DeliverPolicy, HeadersOnly};
 
 /// The only supported policy: one client receives everything.
 pub(super) const PINNED_CLIENT: &str = "pinned_client";
@@ -290,7 +289,7 @@ fn storage(configured: Option<ConsumerStorage>, config: &ConsumerConfig) -> Comp
 
 /// The configuration of a new durable: what the file says, and no delivery limit unless the file
 /// sets one. `wanted_ack_pending` is its `max_ack_pending` where the file does not set one.
-pub(in crate::nats) fn new_configuration(
+pub(crate) fn new_configuration(
     settings: &ConsumerSettings,
     wanted_ack_pending: usize,
 ) -> Map<String, Value> {
@@ -319,7 +318,7 @@ pub(in crate::nats) fn new_configuration(
 }
 
 /// The fields that the file names, by their keys in the file, with their values in words.
-pub(crate) fn named_fields(settings: &ConsumerSettings) -> Vec<(String, String)> {
+pub fn named_fields(settings: &ConsumerSettings) -> Vec<(String, String)> {
     let compared = compare(settings, &ConsumerConfig::default()).into_iter();
     let named = compared.filter(|comparison| comparison.field != Field::InactiveThreshold);
     named
@@ -327,7 +326,7 @@ pub(crate) fn named_fields(settings: &ConsumerSettings) -> Vec<(String, String)>
         .collect()
 }
 
-pub(in crate::nats) fn to_nanoseconds(duration: Duration) -> u64 {
+pub(crate) fn to_nanoseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 

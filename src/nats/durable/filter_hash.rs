@@ -1,10 +1,10 @@
 //! Notices commands that derive the same durable, although they skip different messages.
 
+use jetsink_jetstream::api::ConsumerConfig;
 use serde_json::{Map, Value};
 
-use crate::jetstream::api::ConsumerConfig;
-use crate::nats::durable::metadata;
-use crate::nats::settings::ConsumerSettings;
+use crate::durable::metadata;
+use crate::settings::ConsumerSettings;
 
 const METADATA_KEY: &str = "jetsink.filter_hash";
 
@@ -16,17 +16,14 @@ pub(super) fn record(settings: &ConsumerSettings, config: &mut Map<String, Value
 }
 
 /// The entry that replaces the hash of a durable. `None` if the durable has no hash.
-pub(crate) fn filter_entry(
-    durable: &ConsumerConfig,
-    hash: String,
-) -> Option<(&'static str, String)> {
+pub fn filter_entry(durable: &ConsumerConfig, hash: String) -> Option<(&'static str, String)> {
     let has_hash = durable.metadata.contains_key(METADATA_KEY);
     has_hash.then_some((METADATA_KEY, hash))
 }
 
 impl ConsumerSettings {
     /// Whether the durable has recorded another hash.
-    pub(crate) fn has_other_filter_than(&self, durable: &ConsumerConfig) -> bool {
+    pub fn has_other_filter_than(&self, durable: &ConsumerConfig) -> bool {
         let recorded = durable.metadata.get(METADATA_KEY);
         let hashes = self.filter_hash.as_ref().zip(recorded);
         hashes.is_some_and(|(own, recorded)| own != recorded)

@@ -1,15 +1,16 @@
 //! Whether the filters of an existing durable can change without skipping a message. The server
 //! does not tell, so jetsink reads the stream.
 
-use crate::base::subject::SubjectPattern;
-use crate::jetstream::api::ConsumerInfo;
-use crate::nats::client::connect::Connection;
-use crate::nats::durable::bind::is_before_2_10;
-use crate::nats::durable::fields::has_leftover_filter;
-use crate::nats::durable::plan::Verdict;
-use crate::nats::error::ApiError;
-use crate::nats::settings::ConsumerSettings;
-use crate::nats::streams::stored::StreamReader;
+use jetsink_base::subject::SubjectPattern;
+use jetsink_jetstream::api::ConsumerInfo;
+
+use crate::client::connect::Connection;
+use crate::durable::bind::is_before_2_10;
+use crate::durable::fields::has_leftover_filter;
+use crate::durable::plan::Verdict;
+use crate::error::ApiError;
+use crate::settings::ConsumerSettings;
+use crate::streams::stored::StreamReader;
 
 /// The maximum number of messages that are read for one filter. Those that the old and the new
 /// filters both match prove nothing.

@@ -17,26 +17,26 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use jetsink_delivery::SourceError;
+use jetsink_jetstream::api::{ConsumerConfig, ConsumerInfo, nanoseconds, version};
+use jetsink_message::envelope::{Identity, Incarnation, SourceNames};
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
-use crate::delivery::SourceError;
-use crate::jetstream::api::{ConsumerConfig, ConsumerInfo, nanoseconds, version};
-use crate::message::envelope::{Identity, Incarnation, SourceNames};
-use crate::nats::client::connect::Connection;
-use crate::nats::durable::absent;
-use crate::nats::durable::cumulative::Cumulative;
-use crate::nats::durable::high_water_mark::HighWaterMark;
-use crate::nats::durable::resends::{RESEND_INTERVAL, ResendBudget};
-use crate::nats::durable::settled::RecentSettlements;
-use crate::nats::error::ApiError;
-use crate::nats::reply::DeliveryFacts;
-use crate::nats::streams::stored::StreamReader;
+use crate::client::connect::Connection;
+use crate::durable::absent;
+use crate::durable::cumulative::Cumulative;
+use crate::durable::high_water_mark::HighWaterMark;
+use crate::durable::resends::{RESEND_INTERVAL, ResendBudget};
+use crate::durable::settled::RecentSettlements;
+use crate::error::ApiError;
+use crate::reply::DeliveryFacts;
+use crate::streams::stored::StreamReader;
 
 /// Why nothing may be pulled or settled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::nats) enum Lost {
+pub(crate) enum Lost {
     /// The durable is gone, or another one has its name.
     Gone,
     /// The durable is behind what it has delivered to this process: its store was restored to an
@@ -87,17 +87,17 @@ const HARMLESS_FIELDS: [&str; 4] = [
 
 /// A response to CONSUMER.INFO.
 #[derive(Clone, Debug)]
-pub(in crate::nats) struct Polled {
+pub(crate) struct Polled {
     /// `None` for the response with which the binding began.
     requested_at: Option<Instant>,
-    pub(in crate::nats) at: Instant,
-    pub(in crate::nats) info: Arc<ConsumerInfo>,
+    pub(crate) at: Instant,
+    pub(crate) info: Arc<ConsumerInfo>,
 }
 
 /// Knows whether the durable is still the one that was bound. The source and the acker of one
 /// binding share it.
 #[derive(Debug)]
-pub(in crate::nats) struct Guard {
+pub(crate) struct Guard {
     connection: Connection,
     names: Arc<SourceNames>,
     /// The creation time of the durable in nanoseconds, which identifies it.
@@ -128,16 +128,16 @@ pub(in crate::nats) struct Guard {
     /// the reset was reported.
     reset_to: AtomicU64,
     /// The recently settled sequences, whose late advisories are ignored.
-    pub(in crate::nats) settled: RecentSettlements,
+    pub(crate) settled: RecentSettlements,
     /// The unacknowledged deliveries, for a durable with `ack_policy = "all"`.
-    pub(in crate::nats) cumulative: Option<Cumulative>,
+    pub(crate) cumulative: Option<Cumulative>,
 }
 
 impl Guard {
     /// `connects` is the number of connections before the durable was asked for `info`. `last` is
     /// the guard of the last binding. This binding may settle the deliveries of the last one as
     /// soon as jetsink has verified that the durable is not behind them.
-    pub(in crate::nats) fn new(
+    pub(crate) fn new(
         connection: Connection,
         names: Arc<SourceNames>,
         info: Arc<ConsumerInfo>,
@@ -181,12 +181,12 @@ impl Guard {
         }
     }
 
-    pub(in crate::nats) const fn incarnation(&self) -> Incarnation {
+    pub(crate) const fn incarnation(&self) -> Incarnation {
         Incarnation::of(self.created, self.rollbacks)
     }
 
     /// Whether the server's response is about the durable that was bound.
-    pub(in crate::nats) fn is_same(&self, info: &ConsumerInfo) -> bool {
+    pub(crate) fn is_same(&self, info: &ConsumerInfo) -> bool {
         let shift = nanoseconds(&info.created).saturating_sub(self.created);
         let may_have_shifted = || {
             let server = version(&self.connection.server_version());
@@ -199,10 +199,7 @@ impl Guard {
     /// Fails if the configuration of the durable has changed since the bind in a way that matters.
     /// Then jetsink must check the durable as at its start: another filter could skip messages, and
     /// a difference to the file must be reported.
-    pub(in crate::nats) fn check_configuration(
-        &self,
-        current: &ConsumerConfig,
-    ) -> Result<(), SourceError> {
+    pub(crate) fn check_configuration(&self, current: &ConsumerConfig) -> Result<(), SourceError> {
         if self.config == *current {
             return Ok(());
         }
@@ -230,17 +227,17 @@ impl Guard {
 
     /// Why the binding ended; `None` while it lasts. jetsink settles no delivery of a binding that
     /// has ended.
-    pub(in crate::nats) fn ended(&self) -> Option<Lost> {
+    pub(crate) fn ended(&self) -> Option<Lost> {
         self.ended.get().copied()
     }
 
     /// What the server said when the durable was verified last.
-    pub(in crate::nats) fn verified_info(&self) -> Arc<ConsumerInfo> {
+    pub(crate) fn verified_info(&self) -> Arc<ConsumerInfo> {
         Arc::clone(&self.verified.lock())
     }
 
     /// Notes a delivery.
-    pub(in crate::nats) fn note_delivered(&self, facts: DeliveryFacts) {
+    pub(crate) fn note_delivered(&self, facts: DeliveryFacts) {
         // A durable that is reset counts from 1 again. A change of its leader can repeat any other
         // number.
         let last_consumer_sequence = self
@@ -255,35 +252,35 @@ impl Guard {
 
     /// The stream sequence at which the durable continued after a reset since the last call; 0 for
     /// none.
-    pub(in crate::nats) fn take_reset(&self) -> u64 {
+    pub(crate) fn take_reset(&self) -> u64 {
         self.reset_to.swap(0, Ordering::AcqRel)
     }
 
     /// Notes a message that was read from the stream and will be settled by its sequence.
-    pub(in crate::nats) fn note_read(&self, message: Identity) {
+    pub(crate) fn note_read(&self, message: Identity) {
         self.high_water_mark.lock().note_read(message);
     }
 
     /// Requires a new verification, also on the same connection.
-    pub(in crate::nats) fn require_verification(&self) {
+    pub(crate) fn require_verification(&self) {
         self.verified_connects.store(0, Ordering::Release);
     }
 
     /// The number of the connection on which the durable was verified last; 0 if it must be
     /// verified again.
-    pub(in crate::nats) fn verified_connection(&self) -> u64 {
+    pub(crate) fn verified_connection(&self) -> u64 {
         self.verified_connects.load(Ordering::Acquire)
     }
 
     /// Whether the durable was verified on the present connection. This only reads atomics.
-    pub(in crate::nats) fn is_verified(&self) -> bool {
+    pub(crate) fn is_verified(&self) -> bool {
         self.ended().is_none()
             && self.connection.is_connected()
             && self.connection.connects() == self.verified_connection()
     }
 
     /// Verifies the durable, unless it is verified already.
-    pub(in crate::nats) async fn verify(&self) -> Result<(), Lost> {
+    pub(crate) async fn verify(&self) -> Result<(), Lost> {
         let _one_at_a_time = self.verification_lock.lock().await;
         if self.is_verified() {
             Ok(())
@@ -294,7 +291,7 @@ impl Guard {
 
     /// Verifies the durable by a request that is sent after this call. So the response holds for
     /// everything that has arrived by now.
-    pub(in crate::nats) async fn verify_now(&self) -> Result<Arc<ConsumerInfo>, Lost> {
+    pub(crate) async fn verify_now(&self) -> Result<Arc<ConsumerInfo>, Lost> {
         let _one_at_a_time = self.verification_lock.lock().await;
         self.compare_with_server().await
     }
@@ -359,7 +356,7 @@ impl Guard {
 
     /// Sends CONSUMER.INFO, and resends it while the budget allows (`resends.rs`). Returns the first
     /// response to a request that any task has sent since this call.
-    pub(in crate::nats) async fn fetch_info(&self) -> Result<ConsumerInfo, ApiError> {
+    pub(crate) async fn fetch_info(&self) -> Result<ConsumerInfo, ApiError> {
         let called_at = Instant::now();
         let is_fresh = |polled: &Polled| polled.requested_at.is_some_and(|at| at > called_at);
         let mut responses = self.responses();
@@ -406,15 +403,12 @@ impl Guard {
 
     /// Subscribes to the responses of [`fetch_info`](Self::fetch_info), so that one request serves
     /// all tasks that watch the durable.
-    pub(in crate::nats) fn responses(&self) -> watch::Receiver<Polled> {
+    pub(crate) fn responses(&self) -> watch::Receiver<Polled> {
         self.latest.subscribe()
     }
 
     /// The latest response if it is younger than `max_age`, or else a new one.
-    pub(in crate::nats) async fn recent(
-        &self,
-        max_age: Duration,
-    ) -> Result<ConsumerInfo, ApiError> {
+    pub(crate) async fn recent(&self, max_age: Duration) -> Result<ConsumerInfo, ApiError> {
         let latest = self.latest.borrow().clone();
         if latest.at.elapsed() < max_age {
             return Ok((*latest.info).clone());

@@ -8,12 +8,12 @@
 
 use std::time::Duration;
 
+use jetsink_jetstream::api::SequenceInfo;
+use jetsink_message::envelope::Identity;
 use tokio::time::timeout;
 
-use crate::jetstream::api::SequenceInfo;
-use crate::message::envelope::Identity;
-use crate::nats::reply::DeliveryFacts;
-use crate::nats::streams::stored::StreamReader;
+use crate::reply::DeliveryFacts;
+use crate::streams::stored::StreamReader;
 
 /// The timeout for reading the last message.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -77,8 +77,9 @@ impl HighWaterMark {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_base::clock::Timestamp;
+
     use super::*;
-    use crate::base::clock::Timestamp;
 
     #[test]
     fn a_durable_that_is_behind_in_either_count_was_set_back() {

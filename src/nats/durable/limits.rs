@@ -7,17 +7,17 @@
 
 use std::time::Duration;
 
+use jetsink_jetstream::api::Failure;
+use jetsink_jetstream::preflight::OVERLAP_REMEDY;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 use tokio::time::timeout;
 
-use crate::jetstream::api::Failure;
-use crate::jetstream::preflight::OVERLAP_REMEDY;
-use crate::nats::client::api::Api;
-use crate::nats::durable::create::send_configuration;
-use crate::nats::durable::fields::new_configuration;
-use crate::nats::error::ApiError;
-use crate::nats::settings::ConsumerSettings;
+use crate::client::api::Api;
+use crate::durable::create::send_configuration;
+use crate::durable::fields::new_configuration;
+use crate::error::ApiError;
+use crate::settings::ConsumerSettings;
 
 /// The error for a `max_ack_pending` above a limit. Its description ends with the limit.
 const ACK_PENDING_EXCEEDED: u64 = 10121;
@@ -30,7 +30,7 @@ const DRY_RUN_TIMEOUT: Duration = Duration::from_secs(2);
 ///
 /// # Errors
 /// As [`send_configuration`].
-pub(in crate::nats) async fn send_within_limits<T: DeserializeOwned>(
+pub(crate) async fn send_within_limits<T: DeserializeOwned>(
     api: &Api,
     names: (&str, &str),
     config: &mut Value,
@@ -72,15 +72,15 @@ pub(super) async fn send_new<T: DeserializeOwned>(
 }
 
 /// What the server would do with a durable that does not exist yet.
-pub(in crate::nats) struct DryRun {
+pub(crate) struct DryRun {
     /// The `max_ack_pending` that it gets where the file does not set one.
-    pub(in crate::nats) ack_pending: usize,
+    pub(crate) ack_pending: usize,
     /// Why the server would refuse it, if that is known.
-    pub(in crate::nats) refusal: Option<String>,
+    pub(crate) refusal: Option<String>,
 }
 
 /// Tries the creation of the durable, and creates nothing.
-pub(in crate::nats) async fn try_creation(
+pub(crate) async fn try_creation(
     api: &Api,
     settings: &ConsumerSettings,
     wanted_ack_pending: usize,
@@ -104,7 +104,7 @@ pub(in crate::nats) async fn try_creation(
 
 /// Why the server would refuse this configuration, if that is known. Changes nothing. `exists`:
 /// whether the durable exists.
-pub(in crate::nats) async fn try_configuration(
+pub(crate) async fn try_configuration(
     api: &Api,
     names: (&str, &str),
     config: Map<String, Value>,

@@ -5,19 +5,19 @@
 //! conditions (adr/0041).
 
 use futures_util::future::try_join;
+use jetsink_jetstream::api::{ConsumerInfo, WholeConsumer};
 use serde_json::{Map, Value, json};
 
-use crate::jetstream::api::{ConsumerInfo, WholeConsumer};
-use crate::nats::client::connect::Connection;
-use crate::nats::durable::bind::is_before_2_10;
-use crate::nats::error::ApiError;
+use crate::client::connect::Connection;
+use crate::durable::bind::is_before_2_10;
+use crate::error::ApiError;
 
 /// The server allows 128 KiB for all entries, the user's included.
 const MAX_VALUE_BYTES: usize = 64 << 10;
 
 /// Why the metadata of a consumer stays as it is.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum MetadataError {
+pub enum MetadataError {
     #[error("servers before 2.10 keep no metadata")]
     OldServer,
     #[error("jetsink has not created the durable")]
@@ -32,15 +32,15 @@ pub(crate) enum MetadataError {
 
 /// What jetsink notes on one of its consumers.
 #[derive(Debug, Default)]
-pub(crate) struct ConsumerNotes {
-    pub(crate) metadata: Vec<(&'static str, String)>,
-    pub(crate) description: Option<String>,
+pub struct ConsumerNotes {
+    pub metadata: Vec<(&'static str, String)>,
+    pub description: Option<String>,
 }
 
 impl Connection {
     /// Writes what `notes_for` makes of the consumer's present state, unless the consumer has that
     /// already. The request is sent once, and only on the current subject, so that a denial stays quiet.
-    pub(crate) async fn annotate(
+    pub async fn annotate(
         &self,
         (stream, durable): (&str, &str),
         notes_for: impl FnOnce(&ConsumerInfo) -> ConsumerNotes,

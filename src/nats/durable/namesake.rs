@@ -5,10 +5,11 @@
 //! acknowledgement, and settles its own message with it (measured with 2.15.1). That message would
 //! be lost.
 
-use crate::jetstream::preflight::namesake;
-use crate::nats::client::connect::Connection;
-use crate::nats::error::NatsError;
-use crate::nats::settings::ConsumerSettings;
+use jetsink_jetstream::preflight::namesake;
+
+use crate::client::connect::Connection;
+use crate::error::NatsError;
+use crate::settings::ConsumerSettings;
 
 /// Refuses to bind where the domain of the connected server has such a durable.
 pub(super) async fn refuse_name_collision(
@@ -27,7 +28,7 @@ pub(super) async fn refuse_name_collision(
 /// Whether the domain of the connected server has another durable with these names. `created` is
 /// the time at which our durable was created; `None` where it does not exist yet. Further domains
 /// cannot be asked, since their names are not known.
-pub(in crate::nats) async fn exists_in_local_domain(
+pub(crate) async fn exists_in_local_domain(
     connection: &Connection,
     settings: &ConsumerSettings,
     created: Option<&str>,

@@ -5,18 +5,18 @@
 //! know. A change that would move the durable's position, or skip messages, is refused, also where
 //! the server would accept it.
 
-use serde_json::{Map, Value};
-
-use crate::base::closed_set::closed_set;
-use crate::diagnostics::Finding;
-use crate::jetstream::api::{
+use jetsink_base::closed_set;
+use jetsink_diagnostics::Finding;
+use jetsink_jetstream::api::{
     FIRST_START_KEY, LOAD_END_KEY, RECORD_KEY, REPLACED_KEY, REPORTED_LOSS_KEY, STOP_NOTE_KEY,
     WholeConsumer,
 };
-use crate::nats::durable::bind::is_before_2_10;
-use crate::nats::durable::drift::unusable;
-use crate::nats::durable::fields::{Compared, Field, compare, in_words, new_configuration};
-use crate::nats::settings::{ConsumerSettings, ConsumerStorage};
+use serde_json::{Map, Value};
+
+use crate::durable::bind::is_before_2_10;
+use crate::durable::drift::unusable;
+use crate::durable::fields::{Compared, Field, compare, in_words, new_configuration};
+use crate::settings::{ConsumerSettings, ConsumerStorage};
 
 closed_set! {
     /// What happens with a field. The refusals stand first: one of them refuses the whole plan.
@@ -116,9 +116,9 @@ pub struct ConsumerPlan {
     pub fields: Vec<FieldPlan>,
     /// When the durable was created (RFC 3339); `None` where it does not exist and would be
     /// created.
-    pub created: Option<String>,
+    pub(crate) created: Option<String>,
     /// The configuration to send.
-    pub wanted: Map<String, Value>,
+    pub(crate) wanted: Map<String, Value>,
 }
 
 impl ConsumerPlan {

@@ -8,12 +8,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::base::activity::QuietSleep;
-use crate::diagnostics::NotReady;
-use crate::jetstream::api::ClusterInfo;
-use crate::nats::client::alarm::Alarm;
-use crate::nats::durable::bind::BoundConsumer;
-use crate::nats::error::ApiError;
+use jetsink_base::activity::QuietSleep;
+use jetsink_diagnostics::NotReady;
+use jetsink_jetstream::api::ClusterInfo;
+
+use crate::client::alarm::Alarm;
+use crate::durable::bind::BoundConsumer;
+use crate::error::ApiError;
 
 /// The watch asks only if nobody else has got a response for this time. An idle runner asks every
 /// five seconds. With the timeout, readiness is still correct within ten seconds.
@@ -128,8 +129,9 @@ fn without_quorum(cluster: &ClusterInfo) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_jetstream::api::PeerInfo;
+
     use super::*;
-    use crate::jetstream::api::PeerInfo;
 
     fn cluster(active: &[(u64, bool)]) -> ClusterInfo {
         let replicas = active

@@ -3,26 +3,24 @@
 
 use std::time::Duration;
 
+use jetsink_base::closed_set;
+use jetsink_jetstream::api::{ConsumerInfo, WholeConsumer};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 use tracing::{error, info};
 
-use crate::base::closed_set::closed_set;
-use crate::jetstream::api::{ConsumerInfo, WholeConsumer};
-use crate::nats::client::connect::Connection;
-use crate::nats::durable::bind::{
+use crate::client::connect::Connection;
+use crate::durable::bind::{
     create, refuse_imposed_threshold, refuse_waiting_work_queue, refuse_what_old_server_ignores,
 };
-use crate::nats::durable::create::send_configuration;
-use crate::nats::durable::filters::FilterChange;
-use crate::nats::durable::limits::{name_keys, try_creation};
-use crate::nats::durable::namesake::refuse_name_collision;
-use crate::nats::durable::plan::{
-    ConsumerPlan, FieldPlan, StreamEffects, plan_change, plan_creation,
-};
-use crate::nats::error::{ApiError, NatsError};
-use crate::nats::settings::{BindMode, ConsumerSettings};
+use crate::durable::create::send_configuration;
+use crate::durable::filters::FilterChange;
+use crate::durable::limits::{name_keys, try_creation};
+use crate::durable::namesake::refuse_name_collision;
+use crate::durable::plan::{ConsumerPlan, FieldPlan, StreamEffects, plan_change, plan_creation};
+use crate::error::{ApiError, NatsError};
+use crate::settings::{BindMode, ConsumerSettings};
 
 /// In a cluster every server has applied a change within this time.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -50,11 +48,11 @@ closed_set! {
 
 /// The result of carrying out a plan.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Outcome {
-    pub(crate) applied: Applied,
+pub struct Outcome {
+    pub applied: Applied,
     /// A warning that the durable may have skipped a message of an added subject, which arrived
     /// while the filters changed.
-    pub(crate) passed_over: Option<String>,
+    pub passed_over: Option<String>,
 }
 
 impl From<Applied> for Outcome {
@@ -163,7 +161,7 @@ impl Reconciler {
 
     /// As [`apply`](Self::apply), but returns the warning about a skipped message instead of
     /// logging it.
-    pub(crate) async fn carry_out(&self, plan: &ConsumerPlan) -> Result<Outcome, NatsError> {
+    pub async fn carry_out(&self, plan: &ConsumerPlan) -> Result<Outcome, NatsError> {
         let ConsumerSettings {
             stream, durable, ..
         } = &self.settings;

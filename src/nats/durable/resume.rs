@@ -4,13 +4,13 @@
 //! It may still keep settled messages for other consumers, so the new durable starts after the last
 //! ack floor that the daemon saw.
 
+use jetsink_jetstream::api::{ConsumerInfo, FIRST_START_KEY, StreamInfo};
 use serde_json::{Map, Value, json};
 
-use crate::jetstream::api::{ConsumerInfo, FIRST_START_KEY, StreamInfo};
-use crate::nats::client::connect::Connection;
-use crate::nats::durable::bind::{BoundConsumer, is_before_2_10};
-use crate::nats::durable::metadata;
-use crate::nats::settings::ConsumerSettings;
+use crate::client::connect::Connection;
+use crate::durable::bind::{BoundConsumer, is_before_2_10};
+use crate::durable::metadata;
+use crate::settings::ConsumerSettings;
 
 /// Where the replacement of a deleted durable starts.
 #[derive(Debug)]
@@ -72,7 +72,7 @@ impl Resumption {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::nats::settings::{BindMode, OnGone};
+    use crate::settings::{BindMode, OnGone};
 
     type Change = fn(&mut ConsumerInfo, &mut ConsumerSettings, &mut StreamInfo);
 

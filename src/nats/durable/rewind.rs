@@ -6,23 +6,23 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use roaring::RoaringTreemap;
-use serde_json::{Map, Value, json};
-
-use crate::jetstream::api::{
+use jetsink_jetstream::api::{
     ConsumerInfo, DurableStart, FIRST_START_KEY, LOAD_END_KEY, REPLACED_KEY, STOP_NOTE_KEY,
     StreamInfo, WholeConsumer,
 };
-use crate::nats::client::connect::Connection;
-use crate::nats::durable::bind::{check_configuration, is_before_2_10, refuse_imposed_threshold};
-use crate::nats::durable::create::send_configuration;
-use crate::nats::durable::metadata;
-use crate::nats::error::{ApiError, NatsError};
-use crate::nats::settings::ConsumerSettings;
+use roaring::RoaringTreemap;
+use serde_json::{Map, Value, json};
+
+use crate::client::connect::Connection;
+use crate::durable::bind::{check_configuration, is_before_2_10, refuse_imposed_threshold};
+use crate::durable::create::send_configuration;
+use crate::durable::metadata;
+use crate::error::{ApiError, NatsError};
+use crate::settings::ConsumerSettings;
 
 /// The spare consumer of a durable. Nothing has happened to the durable yet.
 #[derive(Debug)]
-pub(crate) struct Spare<'a> {
+pub struct Spare<'a> {
     connection: &'a Connection,
     settings: &'a ConsumerSettings,
     config: Map<String, Value>,
@@ -30,16 +30,16 @@ pub(crate) struct Spare<'a> {
 
 /// What the successor of a durable has of its own.
 #[derive(Debug)]
-pub(crate) struct Successor {
-    pub(crate) start: DurableStart,
-    pub(crate) description: String,
+pub struct Successor {
+    pub start: DurableStart,
+    pub description: String,
     /// The sequences that the pipeline is to skip.
-    pub(crate) replaced: RoaringTreemap,
+    pub replaced: RoaringTreemap,
 }
 
 impl Successor {
     /// Whether the server can store the list of sequences.
-    pub(crate) fn fits(&self, connection: &Connection) -> bool {
+    pub fn fits(&self, connection: &Connection) -> bool {
         self.replaced_entry().is_none_or(|entry| {
             connection.has_room_for(&entry) && !is_before_2_10(&connection.server_version())
         })
@@ -53,7 +53,7 @@ impl Successor {
 }
 
 /// Servers can have a spare of this name, so it must not change.
-pub(crate) fn spare_name(durable: &str) -> String {
+pub fn spare_name(durable: &str) -> String {
     format!("{durable}-jetsink-spare")
 }
 
@@ -62,7 +62,7 @@ impl<'a> Spare<'a> {
     ///
     /// # Errors
     /// The durable differs from `settings`, or the server refuses a request that the move needs.
-    pub(crate) async fn create(
+    pub async fn create(
         connection: &'a Connection,
         settings: &'a ConsumerSettings,
         stream: &StreamInfo,
@@ -98,7 +98,7 @@ impl<'a> Spare<'a> {
     ///
     /// # Errors
     /// [`ApiError::ConsumerNotFound`] if the durable has no spare.
-    pub(crate) async fn restore_durable(
+    pub async fn restore_durable(
         connection: &'a Connection,
         settings: &'a ConsumerSettings,
     ) -> Result<(), ApiError> {
@@ -112,13 +112,13 @@ impl<'a> Spare<'a> {
     }
 
     /// Returns the new durable.
-    pub(crate) async fn replace_durable(self) -> Result<ConsumerInfo, ApiError> {
+    pub async fn replace_durable(self) -> Result<ConsumerInfo, ApiError> {
         self.delete(&self.settings.durable).await?;
         self.become_durable().await
     }
 
     /// Leaves the durable as it is.
-    pub(crate) async fn discard(self) -> Result<(), ApiError> {
+    pub async fn discard(self) -> Result<(), ApiError> {
         self.delete(&spare_name(&self.settings.durable)).await
     }
 

@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::delivery::{Settlement, SettlementKind};
+use jetsink_delivery::{Settlement, SettlementKind};
 
 /// The size of the table. A sequence is stored at its remainder, and overwrites an earlier one.
 const SLOTS: usize = 1 << 16;
@@ -13,11 +13,11 @@ const SLOTS: usize = 1 << 16;
 /// The last sequences that were settled. The acker of a durable and the reader of its advisories
 /// share it.
 #[derive(Default)]
-pub(in crate::nats) struct RecentSettlements(OnceLock<Box<[AtomicU64]>>);
+pub(crate) struct RecentSettlements(OnceLock<Box<[AtomicU64]>>);
 
 impl RecentSettlements {
     /// Notes settlements that are sent now: their records or dead letters are stored.
-    pub(in crate::nats) fn note(&self, settlements: &[Settlement]) {
+    pub(crate) fn note(&self, settlements: &[Settlement]) {
         let slots = self
             .0
             .get_or_init(|| (0..SLOTS).map(|_| AtomicU64::new(0)).collect());
@@ -34,7 +34,7 @@ impl RecentSettlements {
     }
 
     /// Whether this sequence was settled recently.
-    pub(in crate::nats) fn has(&self, sequence: u64) -> bool {
+    pub(crate) fn has(&self, sequence: u64) -> bool {
         let slot = self.0.get().and_then(|slots| slots.get(slot(sequence)));
         slot.is_some_and(|slot| slot.load(Ordering::Acquire) == sequence)
     }

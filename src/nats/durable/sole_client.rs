@@ -7,12 +7,12 @@
 
 use std::time::Duration;
 
+use jetsink_jetstream::api::ConsumerInfo;
 use tokio::time::{Instant, sleep};
 
-use crate::jetstream::api::ConsumerInfo;
-use crate::nats::client::connect::Connection;
-use crate::nats::error::{ApiError, NatsError};
-use crate::nats::settings::ConsumerSettings;
+use crate::client::connect::Connection;
+use crate::error::{ApiError, NatsError};
+use crate::settings::ConsumerSettings;
 
 /// How long jetsink keeps asking.
 const WATCH_TIME: Duration = Duration::from_millis(500);
@@ -42,7 +42,7 @@ pub(super) async fn refuse_other_client(
 }
 
 /// Whether a client pulls from the durable. A durable that does not exist has no client.
-pub(crate) async fn has_client(
+pub async fn has_client(
     connection: &Connection,
     settings: &ConsumerSettings,
 ) -> Result<bool, NatsError> {

@@ -1,21 +1,21 @@
 //! Keeps the note of clean stops in the durable's metadata.
 
+use jetsink_delivery::{BoxFuture, StopNote, StopNotes};
+use jetsink_jetstream::api::{ConsumerInfo, STOP_NOTE_KEY};
 use tracing::{debug, info};
 
-use crate::delivery::{BoxFuture, StopNote, StopNotes};
-use crate::jetstream::api::{ConsumerInfo, STOP_NOTE_KEY};
-use crate::nats::durable::bind::BoundConsumer;
-use crate::nats::durable::metadata::{ConsumerNotes, MetadataError};
-use crate::nats::settings::ConsumerSettings;
+use crate::durable::bind::BoundConsumer;
+use crate::durable::metadata::{ConsumerNotes, MetadataError};
+use crate::settings::ConsumerSettings;
 
 #[derive(Debug)]
-pub(crate) struct DurableStopNotes {
+pub struct DurableStopNotes {
     bound: BoundConsumer,
     may_write: bool,
 }
 
 impl DurableStopNotes {
-    pub(crate) fn new(bound: &BoundConsumer, settings: &ConsumerSettings) -> Self {
+    pub fn new(bound: &BoundConsumer, settings: &ConsumerSettings) -> Self {
         // An update needs the same permission as the creation, and reads the stream first.
         let may_write =
             settings.may_create() && bound.info.config.is_of_pipeline() && bound.stream.is_some();

@@ -3,22 +3,21 @@
 
 use std::time::Duration;
 
-use futures_util::StreamExt as _;
 use futures_util::future::try_join;
-use futures_util::stream;
+use futures_util::{StreamExt as _, stream};
+use jetsink_delivery::{BoxFuture, ConsumerFacts, ConsumerWatch, Presence, SourceError};
+use jetsink_jetstream::api::{AccountInfo, ConsumerInfo, StreamInfo, StreamSnapshot};
+use jetsink_jetstream::preflight::judge_ack_all;
+use jetsink_message::envelope::Identity;
 use serde_json::json;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
-use crate::delivery::{BoxFuture, ConsumerFacts, ConsumerWatch, Presence, SourceError};
-use crate::jetstream::api::{AccountInfo, ConsumerInfo, StreamInfo, StreamSnapshot};
-use crate::jetstream::preflight::judge_ack_all;
-use crate::message::envelope::Identity;
-use crate::nats::client::api::saturating_usize;
-use crate::nats::client::connect::Connection;
-use crate::nats::durable::bind::BoundConsumer;
-use crate::nats::durable::guard::Lost;
-use crate::nats::error::ApiError;
-use crate::nats::streams::stored::StreamReader;
+use crate::client::api::saturating_usize;
+use crate::client::connect::Connection;
+use crate::durable::bind::BoundConsumer;
+use crate::durable::guard::Lost;
+use crate::error::ApiError;
+use crate::streams::stored::StreamReader;
 
 /// The timeout for reading messages of the stream.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -37,7 +36,7 @@ impl BoundConsumer {
     /// Takes a snapshot of the durable and its stream, without a request for what cannot have changed
     /// since the `last` one. The deleted sequences are read if there are more than `deleted_before`.
     /// `at` is the time since the first snapshot.
-    pub(crate) async fn snapshot_since(
+    pub async fn snapshot_since(
         &self,
         last: Option<&StreamSnapshot>,
         deleted_before: Option<u64>,
@@ -121,7 +120,7 @@ impl BoundConsumer {
     }
 
     /// The sequence and the time of the first message that the durable has not delivered yet.
-    pub(crate) async fn next_message(
+    pub async fn next_message(
         &self,
         durable: &ConsumerInfo,
     ) -> Result<Option<(u64, i64)>, ApiError> {
@@ -143,12 +142,12 @@ impl BoundConsumer {
     }
 
     /// The state of the stream, which can be a second old.
-    pub(crate) async fn poll_stream(&self) -> Result<StreamInfo, ApiError> {
+    pub async fn poll_stream(&self) -> Result<StreamInfo, ApiError> {
         self.connection.api.poll_stream(&self.names.stream).await
     }
 
     /// Reads the stream, and then the durable.
-    pub(crate) async fn read_state(&self) -> Result<(StreamInfo, ConsumerInfo), ApiError> {
+    pub async fn read_state(&self) -> Result<(StreamInfo, ConsumerInfo), ApiError> {
         let (api, names) = (&self.connection.api, &self.names);
         let stream = api.stream(&names.stream).await?;
         Ok((stream, api.consumer(&names.stream, &names.consumer).await?))
@@ -193,7 +192,7 @@ impl BoundConsumer {
 
     /// What the account uses of its limits. jetsink can do without it, so it waits only shortly,
     /// and does not ask again after a denial.
-    pub(crate) async fn account(&self) -> Option<AccountInfo> {
+    pub async fn account(&self) -> Option<AccountInfo> {
         let Connection { api, denied, .. } = &self.connection;
         if denied.has_since(0, &[&api.subject("INFO")]) {
             return None;

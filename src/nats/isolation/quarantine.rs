@@ -10,13 +10,13 @@ use std::fmt;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use jetsink_delivery::{Received, Settlement, SettlementKind};
+use jetsink_jetstream::api::ConsumerInfo;
+use jetsink_message::envelope::Incarnation;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::arrived::Arrived;
-use crate::delivery::{Received, Settlement, SettlementKind};
-use crate::jetstream::api::ConsumerInfo;
-use crate::message::envelope::Incarnation;
 
 /// After this number of lost connections without progress jetsink reads the unsettled messages,
 /// also if the server ended the connections.
@@ -255,7 +255,7 @@ impl Quarantine {
 
     /// The sequences that these settlements acknowledge or terminate. Empty, and cheap, while no
     /// malformed message waits for its settlement.
-    pub(in crate::nats) fn final_sequences(&self, settlements: &[Settlement]) -> Vec<u64> {
+    pub(crate) fn final_sequences(&self, settlements: &[Settlement]) -> Vec<u64> {
         if !self.is_waiting() {
             return Vec::new();
         }
@@ -268,7 +268,7 @@ impl Quarantine {
     }
 
     /// These messages are settled. Those that are not malformed are ignored.
-    pub(in crate::nats) fn settled(&self, sequences: Vec<u64>) {
+    pub(crate) fn settled(&self, sequences: Vec<u64>) {
         if sequences.is_empty() {
             return;
         }
@@ -323,8 +323,9 @@ impl fmt::Debug for Quarantine {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_jetstream::api::SequenceInfo;
+
     use super::*;
-    use crate::jetstream::api::SequenceInfo;
 
     fn at(floor: u64, delivered: u64, deliveries: u64, pending: u64) -> ConsumerInfo {
         let place = |consumer_seq, stream_seq| SequenceInfo {

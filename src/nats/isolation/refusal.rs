@@ -9,8 +9,8 @@ use futures_util::{StreamExt as _, TryStreamExt as _};
 use tracing::warn;
 
 use super::search::Search;
-use crate::nats::durable::bind::BoundConsumer;
-use crate::nats::error::NatsError;
+use crate::durable::bind::BoundConsumer;
+use crate::error::NatsError;
 
 /// The maximum number of sequences that one error names.
 const MAX_NAMED_SEQUENCES: usize = 20;
@@ -24,7 +24,7 @@ const MIN_SEARCHED_SEQUENCES: u64 = 1_000;
 /// # Errors
 /// One of these messages is malformed, or the stream can still have one that an earlier check has
 /// found.
-pub(in crate::nats) async fn refuse_malformed(
+pub(crate) async fn refuse_malformed(
     bound: &BoundConsumer,
     delivered: u64,
 ) -> Result<(), NatsError> {

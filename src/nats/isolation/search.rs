@@ -8,16 +8,16 @@ use std::time::Duration;
 
 use futures_util::stream::{self, BoxStream};
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
+use jetsink_base::reason::{ErrorType, ReasonCode, Stage};
+use jetsink_delivery::Rejection;
+use jetsink_message::envelope::Headers;
 use tokio::time::sleep;
 
 use super::quarantine::Quarantine;
-use crate::base::reason::{ErrorType, ReasonCode, Stage};
-use crate::delivery::Rejection;
-use crate::message::envelope::Headers;
-use crate::nats::durable::bind::BoundConsumer;
-use crate::nats::error::ApiError;
-use crate::nats::reply::{self, IN_PROGRESS};
-use crate::nats::streams::stored::{StreamMessage, StreamReader};
+use crate::durable::bind::BoundConsumer;
+use crate::error::ApiError;
+use crate::reply::{self, IN_PROGRESS};
+use crate::streams::stored::{StreamMessage, StreamReader};
 
 /// The maximum number of messages that one search reads.
 const MAX_SEARCHED_MESSAGES: u64 = 10_000;

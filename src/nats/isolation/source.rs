@@ -11,21 +11,21 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
+use jetsink_base::activity::QuietSleep;
+use jetsink_delivery::{BoxFuture, Budget, Received, Source, SourceError};
+use jetsink_diagnostics::NotReady;
+use jetsink_disposition::{Death, LeftBehind};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tracing::{error, info, warn};
 
 use super::quarantine::{Quarantine, Verdict};
 use super::search::{Malformed, Search};
-use crate::base::activity::QuietSleep;
-use crate::delivery::{BoxFuture, Budget, Received, Source, SourceError};
-use crate::diagnostics::NotReady;
-use crate::disposition::{Death, LeftBehind};
-use crate::nats::client::alarm::Alarm;
-use crate::nats::durable::bind::BoundConsumer;
-use crate::nats::error::{ApiError, NatsError};
-use crate::nats::pulls::pull::{PullSettings, PullSource};
-use crate::nats::reply::{self, IN_PROGRESS};
+use crate::client::alarm::Alarm;
+use crate::durable::bind::BoundConsumer;
+use crate::error::{ApiError, NatsError};
+use crate::pulls::pull::{PullSettings, PullSource};
+use crate::reply::{self, IN_PROGRESS};
 
 /// How long pulls wait for the settlement of a malformed message. It takes longer only when the
 /// dead-letter stream does not confirm; then in-progress keeps the server from delivering the
@@ -118,13 +118,13 @@ impl IsolatingSource {
 
     /// Drops the search among the messages that an earlier process has left unsettled. If one of
     /// them is malformed, it ends a connection, and jetsink searches then.
-    pub(crate) fn skip_first_search(&mut self) {
+    pub fn skip_first_search(&mut self) {
         self.search = None;
         self.end_alarm();
     }
 
     /// Lets the pulls stay open for this long while the pipeline is quiet.
-    pub(in crate::nats) fn lengthen_quiet_pulls(&mut self, expires: Duration) {
+    pub(crate) fn lengthen_quiet_pulls(&mut self, expires: Duration) {
         self.source.lengthen_quiet_pulls(expires);
     }
 

@@ -8,17 +8,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
+use jetsink_base::error::chain;
+use jetsink_diagnostics::Detail;
+use jetsink_jetstream::api::{ClusterInfo, SequenceInfo};
+use jetsink_jetstream::connection::ConnectionSettings;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
-use crate::base::error::chain;
-use crate::diagnostics::Detail;
-use crate::jetstream::api::{ClusterInfo, SequenceInfo};
-use crate::nats::client::connect::Connection;
-use crate::nats::error::{ApiError, NatsError};
-use crate::nats::settings::{ConnectionSettings, ConsumerSettings};
+use crate::client::connect::Connection;
+use crate::error::{ApiError, NatsError};
+use crate::settings::ConsumerSettings;
 
 /// A durable without a leader does not respond, and the next request should follow soon.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
@@ -31,11 +32,11 @@ const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The part of `CONSUMER.INFO` that shows whether a durable is in use.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
-pub(crate) struct Occupancy {
+pub struct Occupancy {
     /// The pulls that wait, of all clients.
-    pub(crate) num_waiting: usize,
+    pub num_waiting: usize,
     /// The messages that are not delivered yet.
-    pub(crate) num_pending: u64,
+    pub num_pending: u64,
     delivered: SequenceInfo,
     priority_groups: Vec<PriorityGroup>,
     cluster: Option<ClusterInfo>,
@@ -50,29 +51,29 @@ struct PriorityGroup {
 impl Occupancy {
     /// Whether some client has the pin. The server gives it with a delivery, so an idle durable
     /// can have none.
-    pub(crate) fn is_pinned(&self) -> bool {
+    pub fn is_pinned(&self) -> bool {
         let mut groups = self.priority_groups.iter();
         groups.any(|group| !group.pinned_client_id.is_empty())
     }
 
     /// Whether no client has the pin or waits for a message.
-    pub(crate) fn is_vacant(&self) -> bool {
+    pub fn is_vacant(&self) -> bool {
         !self.is_pinned() && self.num_waiting == 0
     }
 
-    pub(crate) const fn has_delivered(&self) -> bool {
+    pub const fn has_delivered(&self) -> bool {
         self.delivered.consumer_seq > 0
     }
 
     /// The server that leads the durable; empty outside a cluster.
-    pub(crate) fn leader(&self) -> &str {
+    pub fn leader(&self) -> &str {
         self.cluster.as_ref().map_or("", |cluster| &cluster.leader)
     }
 }
 
 /// Reads the [`Occupancy`] of durables. It connects when it has to.
 #[derive(Debug)]
-pub(crate) struct OccupancyReader {
+pub struct OccupancyReader {
     settings: ConnectionSettings,
     state: Mutex<State>,
 }
@@ -85,7 +86,7 @@ enum State {
 }
 
 impl OccupancyReader {
-    pub(crate) fn new(settings: ConnectionSettings) -> Self {
+    pub fn new(settings: ConnectionSettings) -> Self {
         Self {
             settings,
             state: Mutex::new(State::Closed),
@@ -93,7 +94,7 @@ impl OccupancyReader {
     }
 
     /// The connection, if it works now.
-    pub(crate) async fn connection(&self) -> Result<Connection, NatsError> {
+    pub async fn connection(&self) -> Result<Connection, NatsError> {
         let mut state = self.state.lock().await;
         match &*state {
             State::Open(connection) if connection.is_connected() => {
@@ -129,10 +130,7 @@ impl OccupancyReader {
     }
 
     /// `None`: the durable does not exist.
-    pub(crate) async fn read(
-        &self,
-        consumer: &ConsumerSettings,
-    ) -> Result<Option<Occupancy>, NatsError> {
+    pub async fn read(&self, consumer: &ConsumerSettings) -> Result<Option<Occupancy>, NatsError> {
         let api = self.connection().await?.api;
         let operation = format!("CONSUMER.INFO.{}.{}", consumer.stream, consumer.durable);
         let response = timeout(REQUEST_TIMEOUT, api.call(&operation, &Value::Null)).await;
@@ -151,7 +149,7 @@ impl OccupancyReader {
     /// Lets one pull wait at the durable, so that its clients see that another one wants it. The
     /// pull asks for one byte, so it gets neither a message nor the pin (measured with 2.15).
     /// Returns when the pull has ended.
-    pub(crate) async fn announce(&self, consumer: &ConsumerSettings) {
+    pub async fn announce(&self, consumer: &ConsumerSettings) {
         let pull = async {
             let Connection { client, api, .. } = self.connection().await.ok()?;
             let inbox = client.new_inbox();
@@ -172,7 +170,7 @@ impl OccupancyReader {
             timeout(ANNOUNCEMENT_LIFETIME + REQUEST_TIMEOUT, Box::pin(pull)).await;
     }
 
-    pub(crate) async fn close(self) {
+    pub async fn close(self) {
         if let State::Open(connection) = self.state.into_inner() {
             connection.close(CLOSE_TIMEOUT).await;
         }

@@ -20,7 +20,7 @@ const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Shared by a pipeline's source and whoever compares its pulls with the server's count.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct OwnPulls(Arc<Shared>);
+pub struct OwnPulls(Arc<Shared>);
 
 #[derive(Debug, Default)]
 struct Shared {
@@ -41,7 +41,7 @@ struct Pause<'a>(&'a Shared);
 impl OwnPulls {
     /// Runs `request` during a pause. Also returns the most pulls of this daemon that the server
     /// can have counted meanwhile. `has_backlog`: the open pulls will be served soon.
-    pub(crate) async fn count_during<T>(
+    pub async fn count_during<T>(
         &self,
         has_backlog: bool,
         request: impl Future<Output = T>,
@@ -59,7 +59,7 @@ impl OwnPulls {
 
     /// When the last pull that renews the pin ends, if the server can have counted it at `time` or
     /// since.
-    pub(in crate::nats) fn renewal_end_after(&self, time: Instant) -> Option<Instant> {
+    pub(crate) fn renewal_end_after(&self, time: Instant) -> Option<Instant> {
         let sent = self.0.state.lock().last_renewal?;
         Some(sent + RENEWAL_LIFETIME).filter(|end| *end > time)
     }
@@ -68,20 +68,20 @@ impl OwnPulls {
         self.0.state.lock().open
     }
 
-    pub(in crate::nats) fn set_open(&self, open: usize) {
+    pub(crate) fn set_open(&self, open: usize) {
         self.0.state.lock().open = open;
     }
 
-    pub(in crate::nats) fn note_renewal(&self) {
+    pub(crate) fn note_renewal(&self) {
         self.0.state.lock().last_renewal = Some(Instant::now());
     }
 
-    pub(in crate::nats) fn is_paused(&self) -> bool {
+    pub(crate) fn is_paused(&self) -> bool {
         self.0.state.lock().is_paused
     }
 
     /// Returns when a pause has ended. Cancel-safe.
-    pub(in crate::nats) async fn resumed(&self) {
+    pub(crate) async fn resumed(&self) {
         self.0.resumed.notified().await;
     }
 }

@@ -1,11 +1,11 @@
 //! `[consumer.partitions]`, and the durable of each partition.
 
+use jetsink_base::subject::without_partition;
+use jetsink_base::value::Checks;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use crate::base::subject::without_partition;
-use crate::base::value::Checks;
-use crate::nats::settings::{AckPolicy, ConsumerSettings};
+use crate::settings::{AckPolicy, ConsumerSettings};
 
 /// How many partitions and daemons there are.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
@@ -26,12 +26,12 @@ pub struct PartitionSettings {
 
 impl ConsumerSettings {
     /// The name of a partition's durable.
-    pub(crate) fn durable_of(&self, partition: u32) -> String {
+    pub fn durable_of(&self, partition: u32) -> String {
         format!("{}-{partition}", self.durable)
     }
 
     /// The durable of one partition. Its filters match the subjects as the stream stores them.
-    pub(crate) fn of_partition(&self, partition: u32) -> Self {
+    pub fn of_partition(&self, partition: u32) -> Self {
         let mut filter_subjects: Vec<_> = self
             .filter_subjects
             .iter()
@@ -49,7 +49,7 @@ impl ConsumerSettings {
     }
 
     /// The filters for the subjects as they were published, which is how the rules see them.
-    pub(crate) fn published_filters(&self) -> Vec<String> {
+    pub fn published_filters(&self) -> Vec<String> {
         let filters = self.filter_subjects.iter().cloned();
         filters
             .map(|filter| without_partition(filter, self.partition))
@@ -57,14 +57,14 @@ impl ConsumerSettings {
     }
 
     /// Whether this is the durable, or that of one of its partitions.
-    pub(crate) fn has_durable(&self, name: &str) -> bool {
+    pub fn has_durable(&self, name: &str) -> bool {
         match self.partitions.count.filter(|_| self.partition.is_none()) {
             Some(count) => (0..count).any(|partition| self.durable_of(partition) == name),
             None => self.durable == name,
         }
     }
 
-    pub(in crate::nats) fn check_partitions(&self, checks: &mut Checks<'_>) {
+    pub(crate) fn check_partitions(&self, checks: &mut Checks<'_>) {
         match (self.partitions.count, self.partitions.daemons) {
             (None, None) => return,
             (None, Some(_)) => checks.missing(

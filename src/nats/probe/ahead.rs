@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
+use jetsink_jetstream::api::{ConsumerInfo, StreamInfo};
+use jetsink_jetstream::preflight::{FetchResult, is_ahead};
 use tokio::time::{sleep, timeout};
 
-use crate::jetstream::api::{ConsumerInfo, StreamInfo};
-use crate::jetstream::preflight::{FetchResult, is_ahead};
-use crate::nats::client::connect::Connection;
+use crate::client::connect::Connection;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// The leader of a replicated stream can lag behind the server that leads the durable. So such a
@@ -18,7 +18,7 @@ const READ_INTERVAL: Duration = Duration::from_millis(500);
 impl Connection {
     /// The state of the stream, if it is proven to end before the position of the durable.
     /// [`FetchResult::Missing`] if it does not. `stream` may have been read before `durable`.
-    pub(crate) async fn stream_behind(
+    pub async fn stream_behind(
         &self,
         durable: &ConsumerInfo,
         stream: &StreamInfo,

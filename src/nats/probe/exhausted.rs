@@ -3,12 +3,12 @@
 use std::future::ready;
 
 use futures_util::StreamExt as _;
+use jetsink_jetstream::api::{ConsumerInfo, StreamInfo};
+use jetsink_jetstream::preflight::{Exhausted, FetchResult};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::jetstream::api::{ConsumerInfo, StreamInfo};
-use crate::jetstream::preflight::{Exhausted, FetchResult};
-use crate::nats::client::connect::Connection;
-use crate::nats::streams::stored::{SCHEDULE, StreamMessage, StreamReader};
+use crate::client::connect::Connection;
+use crate::streams::stored::{SCHEDULE, StreamMessage, StreamReader};
 
 /// The maximum number of stored messages that are read.
 const MAX_SCANNED_MESSAGES: usize = 1000;

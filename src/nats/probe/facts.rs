@@ -8,31 +8,31 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::future::{join, join4};
+use jetsink_diagnostics::Finding;
+use jetsink_jetstream::api::{
+    AccountInfo, ConsumerConfig, ConsumerInfo, ConsumerList, REDRIVE_LOCK, StreamInfo, StreamNames,
+};
+use jetsink_jetstream::preflight::{
+    DeadLetterFacts, Facts, FetchResult, NoJetStream, Outcome, Plan, ServerFacts, Trial,
+    refused_by_server,
+};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 use tokio::time::{Instant, timeout};
 
-use crate::diagnostics::Finding;
-use crate::jetstream::api::{
-    AccountInfo, ConsumerConfig, ConsumerInfo, ConsumerList, REDRIVE_LOCK, StreamInfo, StreamNames,
-};
-use crate::jetstream::preflight::{
-    DeadLetterFacts, Facts, FetchResult, NoJetStream, Outcome, Plan, ServerFacts, Trial,
-    refused_by_server,
-};
-use crate::nats::advisories::names::{advisory_durable, advisory_subjects};
-use crate::nats::client::connect::Connection;
-use crate::nats::durable::bind::refuse_what_old_server_ignores;
-use crate::nats::durable::drift::differences;
-use crate::nats::durable::fields::new_configuration;
-use crate::nats::durable::limits::{try_configuration, try_creation};
-use crate::nats::durable::namesake::exists_in_local_domain;
-use crate::nats::durable::plan::{ConsumerPlan, FieldPlan};
-use crate::nats::durable::reconcile::Reconciler;
-use crate::nats::error::ApiError;
-use crate::nats::probe::exhausted::{exhausted, oldest};
-use crate::nats::probe::filtered;
-use crate::nats::settings::ConsumerSettings;
+use crate::advisories::names::{advisory_durable, advisory_subjects};
+use crate::client::connect::Connection;
+use crate::durable::bind::refuse_what_old_server_ignores;
+use crate::durable::drift::differences;
+use crate::durable::fields::new_configuration;
+use crate::durable::limits::{try_configuration, try_creation};
+use crate::durable::namesake::exists_in_local_domain;
+use crate::durable::plan::{ConsumerPlan, FieldPlan};
+use crate::durable::reconcile::Reconciler;
+use crate::error::ApiError;
+use crate::probe::exhausted::{exhausted, oldest};
+use crate::probe::filtered;
+use crate::settings::ConsumerSettings;
 
 /// The maximum number of consumers that are read.
 const MAX_CONSUMERS: usize = 2000;
@@ -221,7 +221,7 @@ impl FactsReader {
     }
 
     /// Why the server refuses a dry run of the planned durable, if it does.
-    pub(crate) async fn dry_run(&self, plan: &Plan, durable: &ConsumerPlan) -> Option<String> {
+    pub async fn dry_run(&self, plan: &Plan, durable: &ConsumerPlan) -> Option<String> {
         let names = (plan.stream.as_str(), plan.durable.as_str());
         try_configuration(
             &self.connection.api,
@@ -270,7 +270,7 @@ impl FactsReader {
         to_fetch_result(self.call(operation, request).await)
     }
 
-    pub(crate) async fn stream(&self, name: &str) -> FetchResult<StreamInfo> {
+    pub async fn stream(&self, name: &str) -> FetchResult<StreamInfo> {
         self.fetch(&format!("STREAM.INFO.{name}"), &Value::Null)
             .await
     }
@@ -331,7 +331,7 @@ impl FactsReader {
     }
 
     /// The consumers of a stream, without the lock of a redrive.
-    pub(crate) async fn consumers(&self, stream: &str) -> FetchResult<Vec<ConsumerInfo>> {
+    pub async fn consumers(&self, stream: &str) -> FetchResult<Vec<ConsumerInfo>> {
         let operation = format!("CONSUMER.LIST.{stream}");
         let mut found = Vec::new();
         loop {
@@ -383,7 +383,7 @@ impl FactsReader {
 
     /// The stream that captures the advisories of a durable, and the consumer that reads them there.
     /// `configured` is the setting `advisory_stream`.
-    pub(crate) async fn advisory_reader(
+    pub async fn advisory_reader(
         &self,
         configured: Option<&str>,
         (stream, durable): (&str, &str),

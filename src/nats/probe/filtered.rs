@@ -9,12 +9,12 @@ use std::future::ready;
 use std::pin::pin;
 
 use futures_util::StreamExt as _;
+use jetsink_jetstream::preflight::{Facts, Plan};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::jetstream::preflight::{Facts, Plan};
-use crate::nats::client::connect::Connection;
-use crate::nats::error::ApiError;
-use crate::nats::streams::stored::{SCHEDULE, StreamReader};
+use crate::client::connect::Connection;
+use crate::error::ApiError;
+use crate::streams::stored::{SCHEDULE, StreamReader};
 
 /// The maximum number of messages that are searched for a schedule. A later one stops the daemon
 /// when it is delivered.

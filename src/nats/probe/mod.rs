@@ -1,11 +1,10 @@
 //! Probes the server without changing anything there: fetches the state of streams and consumers,
-//! and tests permissions. [`preflight`](crate::jetstream::preflight) assesses the results.
+//! and tests permissions. [`preflight`](jetsink_jetstream::preflight) assesses the results.
 
 mod ahead;
 mod exhausted;
-pub(in crate::nats) mod facts;
+pub(crate) mod facts;
 mod filtered;
-#[cfg(feature = "mqtt")]
 mod mqtt_sessions;
 mod outside;
-pub(in crate::nats) mod permissions;
+pub(crate) mod permissions;

@@ -3,7 +3,7 @@
 
 use sha2::{Digest as _, Sha256};
 
-use crate::nats::{Connection, stream_subjects};
+use crate::{Connection, stream_subjects};
 
 const SESSIONS_STREAM: &str = "$MQTT_sess";
 const HASH_DIGITS: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
@@ -11,7 +11,7 @@ const HASH_LENGTH: usize = 8;
 
 impl Connection {
     /// Whether the gateway of this account knows the client. False also without the permission to ask.
-    pub(crate) async fn has_mqtt_session(&self, client_id: &str) -> bool {
+    pub async fn has_mqtt_session(&self, client_id: &str) -> bool {
         // A JetStream domain adds a token.
         for prefix in ["$MQTT.sess", "$MQTT.sess.*"] {
             let filter = format!("{prefix}.{}", session_hash(client_id));

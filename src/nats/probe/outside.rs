@@ -1,21 +1,17 @@
 //! Counts the stored messages whose subject does not begin with a partition.
 
+use jetsink_jetstream::api::StreamInfo;
+use jetsink_jetstream::preflight::{FetchResult, Outside};
 use serde_json::json;
 
 use super::facts::FactsReader;
-use crate::jetstream::api::StreamInfo;
-use crate::jetstream::preflight::{FetchResult, Outside};
 
 /// The server lists 100,000 subjects a page, and sorts all of them for each page.
 const MAX_PAGES: usize = 5;
 
 impl FactsReader {
     /// The messages of the stream that belong to none of `count` partitions.
-    pub(crate) async fn outside_partitions(
-        &self,
-        stream: &str,
-        count: u32,
-    ) -> FetchResult<Outside> {
+    pub async fn outside_partitions(&self, stream: &str, count: u32) -> FetchResult<Outside> {
         if self.may_cross_leaf() {
             return FetchResult::Unseen("the list of subjects could close a leaf link".into());
         }

@@ -10,14 +10,14 @@ use std::time::Duration;
 use async_nats::{HeaderMap, Request, RequestErrorKind};
 use bytes::Bytes;
 use futures_util::future::join_all;
-use tokio::time::{sleep, timeout};
-
-use crate::jetstream::preflight::{
+use jetsink_jetstream::preflight::{
     Access, Direction, Operation, Outcome, Permission, Plan, Resource, Trial,
 };
-use crate::nats::advisories::names::advisory_filter;
-use crate::nats::client::connect::Connection;
-use crate::nats::durable::create::create_operations;
+use tokio::time::{sleep, timeout};
+
+use crate::advisories::names::advisory_filter;
+use crate::client::connect::Connection;
+use crate::durable::create::create_operations;
 
 /// Where the user may not receive responses, a denial of the request arrives within this time.
 const DENIAL_TIMEOUT: Duration = Duration::from_millis(500);

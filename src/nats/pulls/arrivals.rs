@@ -7,17 +7,16 @@ use std::sync::Arc;
 
 use async_nats::{HeaderMap, Message};
 use bytes::Bytes;
+use jetsink_delivery::{Received, SourceError};
+use jetsink_jetstream::preflight::removed_schedule;
+use jetsink_message::envelope::{Body, Envelope, Headers, SharedMetadata};
 use tokio::time::Instant;
 use tracing::warn;
 
 use super::inbox::Frame;
 use super::pull::PullSource;
-use crate::delivery::{Received, SourceError};
-use crate::jetstream::preflight::removed_schedule;
-use crate::message::envelope::{Body, Envelope, Headers, SharedMetadata};
-use crate::nats::reply;
-use crate::nats::streams::stored::SCHEDULE;
-use crate::telemetry::PullStatus;
+use crate::reply;
+use crate::streams::stored::SCHEDULE;
 
 /// The maximum number of deliveries that the runner gets at once.
 const MAX_BATCH_MESSAGES: usize = 1024;
@@ -108,7 +107,7 @@ impl PullSource {
         let Some(facts) = frame.facts else {
             if let Some(status) = message.status {
                 let description = message.description.as_deref().unwrap_or_default();
-                let class = PullStatus::of(status.as_u16(), description);
+                let class = super::status::classify(status.as_u16(), description);
                 return self.read_status(class, message, description);
             }
             warn!("ignored a message that is neither a delivery nor a status of the server");
@@ -209,7 +208,7 @@ fn detached(payload: Bytes) -> Bytes {
 
 /// Reads headers. The client does not keep the order of different names, so they are sorted. The
 /// values of one name keep theirs.
-pub(in crate::nats) fn read_headers(map: &HeaderMap) -> Headers {
+pub(crate) fn read_headers(map: &HeaderMap) -> Headers {
     let mut headers = Headers::new();
     for (name, values) in map.iter() {
         let name: &str = name.as_ref();

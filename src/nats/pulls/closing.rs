@@ -8,13 +8,13 @@
 use std::future::pending;
 use std::time::Duration;
 
+use jetsink_delivery::{BoxFuture, SourceError};
+use jetsink_jetstream::api::ConsumerInfo;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
 use super::pull::PullSource;
-use crate::delivery::{BoxFuture, SourceError};
-use crate::jetstream::api::ConsumerInfo;
-use crate::nats::durable::bind::BoundConsumer;
+use crate::durable::bind::BoundConsumer;
 
 /// How long the durable must have been idle.
 const MIN_IDLE_DURATION: Duration = Duration::from_millis(250);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::nats::client::link::Traffic;
+use crate::client::link::Traffic;
 
 /// The shortest time between two samples.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(400);

@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use async_nats::{Message, Subscriber};
 use futures_util::{FutureExt as _, StreamExt as _};
+use jetsink_delivery::{BoxFuture, SourceError};
 use tokio::time::timeout;
 
-use crate::delivery::{BoxFuture, SourceError};
-use crate::nats::client::connect::{Connection, SEND_TIMEOUT};
-use crate::nats::durable::guard::Guard;
-use crate::nats::error::NatsError;
-use crate::nats::reply::{self, DeliveryFacts};
+use crate::client::connect::{Connection, SEND_TIMEOUT};
+use crate::durable::guard::Guard;
+use crate::error::NatsError;
+use crate::reply::{self, DeliveryFacts};
 
 /// Messages that are kept while a request to the server is open. More wait in the client.
 const MAX_BUFFERED_FRAMES: usize = 4096;

@@ -6,11 +6,12 @@
 //! the durable has (measured with 2.9.10 and 2.15.1). So jetsink pulls such a message alone. If it
 //! exceeds the limit of the durable, jetsink dead-letters it: nobody wants one of this size here.
 
+use jetsink_base::reason::{ErrorType, ReasonCode, Stage};
+use jetsink_delivery::{Budget, Rejection};
+
 use super::open_pulls::PullRequest;
 use super::pull::PullSource;
-use crate::base::reason::{ErrorType, ReasonCode, Stage};
-use crate::delivery::{Budget, Rejection};
-use crate::nats::client::api::saturating_usize;
+use crate::client::api::saturating_usize;
 
 /// The size of the header that a pinned durable adds after it has measured the message.
 const PIN_HEADER_BYTES: usize = 64;

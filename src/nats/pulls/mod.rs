@@ -16,7 +16,7 @@ mod pace;
 mod pin;
 pub(super) mod pull;
 mod responses;
-mod status;
+pub(crate) mod status;
 mod status_handler;
 mod throughput;
 mod unpin;

@@ -13,10 +13,10 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use jetsink_delivery::Budget;
 use tokio::time::Instant;
 
 use super::throughput::{PullSize, Throughput};
-use crate::delivery::Budget;
 
 /// The maximum number of open pulls. The second one is sent while the server still serves the
 /// first, so that the server never waits.
@@ -35,7 +35,7 @@ const ANY_SIZE: usize = 0;
 
 /// How a pull ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum End {
+pub enum End {
     /// The pull is not known. Nothing follows from its end.
     Unknown,
     /// It brought nothing.
@@ -46,24 +46,24 @@ pub(crate) enum End {
 
 /// What a pull asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct PullRequest {
-    pub(crate) number: u64,
-    pub(crate) messages: usize,
-    pub(crate) bytes: usize,
+pub struct PullRequest {
+    pub number: u64,
+    pub messages: usize,
+    pub bytes: usize,
 }
 
 /// The limits of a pull.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct PullLimits {
+pub struct PullLimits {
     /// The maximum number of messages, by the settings and `max_batch` of the durable.
-    pub(crate) messages: usize,
+    pub messages: usize,
     /// The maximum number of bytes, by the settings and `max_bytes` of the durable.
-    pub(crate) bytes: usize,
+    pub bytes: usize,
     /// The size of the largest message, with its subjects. The server may never serve a smaller
     /// pull.
-    pub(crate) largest_message: usize,
+    pub largest_message: usize,
     /// The maximum number of open pulls of all daemons (`max_waiting`).
-    pub(crate) waiting: usize,
+    pub waiting: usize,
 }
 
 /// A pull that was sent. It counts as open while `messages_left` is above 0.
@@ -79,7 +79,7 @@ struct Pull {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct OpenPulls {
+pub struct OpenPulls {
     pulls: VecDeque<Pull>,
     limits: PullLimits,
     last_number: u64,
@@ -92,7 +92,7 @@ pub(crate) struct OpenPulls {
 }
 
 impl OpenPulls {
-    pub(crate) const fn new(limits: PullLimits) -> Self {
+    pub const fn new(limits: PullLimits) -> Self {
         Self {
             pulls: VecDeque::new(),
             limits,
@@ -121,7 +121,7 @@ impl OpenPulls {
     }
 
     /// The next pull, if one may be sent now. `budget` is the free room in memory.
-    pub(crate) fn next(&self, budget: Budget) -> Option<PullRequest> {
+    pub fn next(&self, budget: Budget) -> Option<PullRequest> {
         if self.count() >= MAX_OPEN_PULLS.min(self.limits.waiting.max(1)) {
             return None;
         }
@@ -179,7 +179,7 @@ impl OpenPulls {
     }
 
     /// The pull was sent.
-    pub(crate) fn sent(&mut self, request: PullRequest, now: Instant, lifetime: Duration) {
+    pub fn sent(&mut self, request: PullRequest, now: Instant, lifetime: Duration) {
         self.last_number = request.number;
         self.awaits_any_size |= request.bytes == ANY_SIZE;
         self.pulls.push_back(Pull {
@@ -196,7 +196,7 @@ impl OpenPulls {
     }
 
     /// A message has arrived.
-    pub(crate) fn arrived(&mut self, bytes: usize) {
+    pub fn arrived(&mut self, bytes: usize) {
         self.awaits_any_size = false;
         if let Some(pull) = self.pulls.iter_mut().find(|pull| pull.messages_left > 0) {
             pull.messages_left -= 1;
@@ -209,7 +209,7 @@ impl OpenPulls {
 
     /// The server has announced the end of a pull. `unused` is the number of messages that it did
     /// not send, if it is known.
-    pub(crate) fn ended(&mut self, number: u64, unused: Option<usize>, now: Instant) -> End {
+    pub fn ended(&mut self, number: u64, unused: Option<usize>, now: Instant) -> End {
         let is_named = |pull: &&mut Pull| pull.request.number == number && !pull.has_ended;
         let Some(pull) = self.pulls.iter_mut().find(is_named) else {
             return End::Unknown;
@@ -250,12 +250,12 @@ impl OpenPulls {
     }
 
     /// Forgets all pulls, as the server does after a reconnect.
-    pub(crate) fn forget(&mut self) {
+    pub fn forget(&mut self) {
         self.pulls.clear();
     }
 
     /// Forgets pulls whose end is overdue.
-    pub(crate) fn expire(&mut self, now: Instant) {
+    pub fn expire(&mut self, now: Instant) {
         self.pulls.retain(|pull| pull.deadline > now);
     }
 
@@ -275,7 +275,7 @@ impl OpenPulls {
         self.pulls.iter().filter(|pull| pull.messages_left > 0)
     }
 
-    pub(crate) fn count(&self) -> usize {
+    pub fn count(&self) -> usize {
         self.open().count()
     }
 
@@ -288,7 +288,7 @@ impl OpenPulls {
     }
 
     /// When the next pull is given up.
-    pub(crate) fn next_deadline(&self) -> Option<Instant> {
+    pub fn next_deadline(&self) -> Option<Instant> {
         self.open().map(|pull| pull.deadline).min()
     }
 
@@ -302,7 +302,7 @@ impl OpenPulls {
 }
 
 /// A pull is given up this long after it has expired at the server.
-pub(crate) const GRACE: Duration = Duration::from_secs(2);
+pub const GRACE: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
 mod tests {

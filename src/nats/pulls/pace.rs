@@ -3,9 +3,8 @@
 
 use std::time::Duration;
 
+use jetsink_base::backoff::{Backoff, Rng};
 use tokio::time::Instant;
-
-use crate::base::backoff::{Backoff, Rng};
 
 /// The delay after a refusal: at least a second. It is shorter than the time for which jetsink
 /// reports a denial, so that a lasting denial is reported without a gap.

@@ -9,6 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use jetsink_base::activity::QUIET_POLL_INTERVAL;
+use jetsink_base::backoff::Rng;
+use jetsink_delivery::{BoxFuture, Budget, Received, Source, SourceError};
+use jetsink_diagnostics::NotReady;
+use jetsink_jetstream::api::ConsumerInfo;
+use jetsink_jetstream::preflight::answered_once;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -20,18 +26,12 @@ use super::pace::Pace;
 use super::pin::GroupPin;
 use super::responses::ResponseCounter;
 use super::throughput::Throughput;
-use crate::base::activity::QUIET_POLL_INTERVAL;
-use crate::base::backoff::Rng;
-use crate::delivery::{BoxFuture, Budget, Received, Source, SourceError};
-use crate::diagnostics::NotReady;
-use crate::jetstream::api::ConsumerInfo;
-use crate::jetstream::preflight::answered_once;
-use crate::nats::client::alarm::Alarm;
-use crate::nats::client::api::saturating_usize;
-use crate::nats::client::connect::SEND_TIMEOUT;
-use crate::nats::durable::bind::BoundConsumer;
-use crate::nats::durable::guard::Lost;
-use crate::nats::error::NatsError;
+use crate::client::alarm::Alarm;
+use crate::client::api::saturating_usize;
+use crate::client::connect::SEND_TIMEOUT;
+use crate::durable::bind::BoundConsumer;
+use crate::durable::guard::Lost;
+use crate::error::NatsError;
 
 /// A pull that stays open for less time than this asks for no idle heartbeat: it ends before a
 /// heartbeat could be missed.
@@ -59,7 +59,7 @@ pub struct PullSettings {
 type Verification = BoxFuture<'static, Result<Arc<ConsumerInfo>, Lost>>;
 
 /// The deliveries of one bound durable.
-pub(in crate::nats) struct PullSource {
+pub(crate) struct PullSource {
     pub(super) bound: BoundConsumer,
     pub(super) settings: PullSettings,
     /// How long the next pull stays open. The runner can make it shorter than the setting.
@@ -112,7 +112,7 @@ impl PullSource {
     ///
     /// # Errors
     /// The client is dead.
-    pub(in crate::nats) async fn open(
+    pub(crate) async fn open(
         bound: &BoundConsumer,
         settings: PullSettings,
         given_up: mpsc::Receiver<Received>,
@@ -181,18 +181,18 @@ impl PullSource {
 
     /// The number of the connection on which the durable was verified last. A new number means that
     /// the last connection was lost.
-    pub(in crate::nats) const fn connects(&self) -> u64 {
+    pub(crate) const fn connects(&self) -> u64 {
         self.connects
     }
 
     /// The bytes per second of the link, if it was congested when the last connection was lost.
-    pub(in crate::nats) fn take_congestion(&mut self) -> Option<u64> {
+    pub(crate) fn take_congestion(&mut self) -> Option<u64> {
         self.congestion.take_recent(Instant::now())
     }
 
     /// Lets the pulls stay open for this long while the pipeline is quiet, if the durable allows any
     /// length. A graceful stop must not have to wait for these pulls.
-    pub(in crate::nats) fn lengthen_quiet_pulls(&mut self, expires: Duration) {
+    pub(crate) fn lengthen_quiet_pulls(&mut self, expires: Duration) {
         if self.bound.info.config.max_expires == 0 {
             self.usual_and_quiet_expires = Some((self.expires, expires));
         }

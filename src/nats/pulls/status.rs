@@ -1,45 +1,36 @@
 //! Reads the statuses that the server sends for pulls (docs/internals/architecture.md#pulls).
 
-use crate::telemetry::PullStatus;
+use jetsink_telemetry::PullStatus;
 
-impl PullStatus {
-    /// Reads a status from its code and description.
-    #[must_use]
-    pub fn of(code: u16, description: &str) -> Self {
-        match code {
-            100 => Self::IdleHeartbeat,
-            400 => Self::BadRequest,
-            404 => Self::NoMessages,
-            408 => Self::Expired,
-            423 => Self::PinMismatch,
-            503 => Self::NoResponders,
-            409 => Self::of_conflict(&description.to_ascii_lowercase()),
-            _ => Self::Other,
-        }
+/// Reads a status from its code and description.
+pub(crate) fn classify(code: u16, description: &str) -> PullStatus {
+    match code {
+        100 => PullStatus::IdleHeartbeat,
+        400 => PullStatus::BadRequest,
+        404 => PullStatus::NoMessages,
+        408 => PullStatus::Expired,
+        423 => PullStatus::PinMismatch,
+        503 => PullStatus::NoResponders,
+        409 => classify_conflict(&description.to_ascii_lowercase()),
+        _ => PullStatus::Other,
     }
+}
 
-    fn of_conflict(description: &str) -> Self {
-        const TEXTS: [(&str, PullStatus); 8] = [
-            ("batch completed", PullStatus::BatchCompleted),
-            ("leadership change", PullStatus::LeadershipChange),
-            ("server shutdown", PullStatus::ServerShutdown),
-            ("consumer deleted", PullStatus::ConsumerDeleted),
-            ("push based", PullStatus::PushBased),
-            ("maxwaiting", PullStatus::TooManyWaiting),
-            ("exceeded maxrequest", PullStatus::LimitExceeded),
-            ("message size exceeds maxbytes", PullStatus::MessageTooLarge),
-        ];
-        TEXTS
-            .iter()
-            .find(|(text, _)| description.contains(text))
-            .map_or(Self::Other, |(_, class)| *class)
-    }
-
-    /// Whether the pull has ended.
-    #[must_use]
-    pub const fn ends_pull(self) -> bool {
-        !matches!(self, Self::IdleHeartbeat)
-    }
+fn classify_conflict(description: &str) -> PullStatus {
+    const TEXTS: [(&str, PullStatus); 8] = [
+        ("batch completed", PullStatus::BatchCompleted),
+        ("leadership change", PullStatus::LeadershipChange),
+        ("server shutdown", PullStatus::ServerShutdown),
+        ("consumer deleted", PullStatus::ConsumerDeleted),
+        ("push based", PullStatus::PushBased),
+        ("maxwaiting", PullStatus::TooManyWaiting),
+        ("exceeded maxrequest", PullStatus::LimitExceeded),
+        ("message size exceeds maxbytes", PullStatus::MessageTooLarge),
+    ];
+    TEXTS
+        .iter()
+        .find(|(text, _)| description.contains(text))
+        .map_or(PullStatus::Other, |(_, class)| *class)
 }
 
 #[cfg(test)]
@@ -86,11 +77,7 @@ mod tests {
             (503, "", PullStatus::NoResponders),
             (409, "something new", PullStatus::Other),
         ] {
-            assert_eq!(
-                PullStatus::of(code, description),
-                class,
-                "{code} {description}"
-            );
+            assert_eq!(classify(code, description), class, "{code} {description}");
         }
     }
 }

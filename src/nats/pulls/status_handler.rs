@@ -6,6 +6,9 @@
 use std::time::Duration;
 
 use async_nats::Message;
+use jetsink_delivery::SourceError;
+use jetsink_message::envelope::Headers;
+use jetsink_telemetry::PullStatus;
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
@@ -13,9 +16,6 @@ use super::arrivals::InboxEvent;
 use super::open_pulls::End;
 use super::pin::GroupPin;
 use super::pull::PullSource;
-use crate::delivery::SourceError;
-use crate::message::envelope::Headers;
-use crate::telemetry::PullStatus;
 
 /// If pulls stay open for less time than this, jetsink waits after each pull that has brought no
 /// message.

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tracing::{info, warn};
 
 use super::pull::PullSource;
-use crate::nats::error::ApiError;
+use crate::error::ApiError;
 
 /// The part of the response to `CONSUMER.INFO` that names the pins.
 #[derive(Deserialize)]

@@ -14,9 +14,9 @@ use tokio::time::timeout;
 use super::leaf::consumer::stored;
 use super::stored::StreamMessage;
 use super::temporary::TemporaryConsumer;
-use crate::nats::client::connect::{Connection, SEND_TIMEOUT};
-use crate::nats::error::ApiError;
-use crate::nats::reply;
+use crate::client::connect::{Connection, SEND_TIMEOUT};
+use crate::error::ApiError;
+use crate::reply;
 
 pub(super) const PULL_MESSAGES: usize = 5000;
 /// Bounds the memory. A pull always has room for the largest message.

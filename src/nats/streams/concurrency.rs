@@ -5,8 +5,9 @@
 
 use std::collections::BTreeSet;
 
-use crate::jetstream::api::{StreamInfo, limit};
-use crate::nats::client::api::saturating_usize;
+use jetsink_jetstream::api::{StreamInfo, limit};
+
+use crate::client::api::saturating_usize;
 
 /// A server queues the requests of all its clients, and drops them if there are too many.
 pub(super) const MAX_CONCURRENT_READS: usize = 250;

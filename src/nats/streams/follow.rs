@@ -12,12 +12,12 @@ use tokio::time::sleep;
 use super::bulk::{BulkReader, PULL_MESSAGES};
 use super::scan::{BATCH_BYTES, BATCH_MESSAGES, Batch, Scan, StreamScanner};
 use super::temporary::TemporaryConsumer;
-use crate::nats::error::{ApiError, NatsError};
+use crate::error::{ApiError, NatsError};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Reads each new message once. Call [`close`](Self::close) at the end.
-pub(crate) struct StreamFollower<'a> {
+pub struct StreamFollower<'a> {
     scanner: &'a StreamScanner<'a>,
     filter: Option<String>,
     /// The first sequence that no scan or delivery has covered yet.
@@ -38,7 +38,7 @@ enum FollowerSource<'a> {
 impl<'a> StreamFollower<'a> {
     /// Follows the stream from the sequence `first`. The server leaves out most messages that do
     /// not match the filter.
-    pub(crate) fn new(scanner: &'a StreamScanner<'a>, first: u64, filter: Option<String>) -> Self {
+    pub fn new(scanner: &'a StreamScanner<'a>, first: u64, filter: Option<String>) -> Self {
         if !scanner.allows_bulk() {
             (scanner.notify)(&format!(
                 "Polling stream {} without a consumer. This can miss messages that are consumed or \
@@ -56,7 +56,7 @@ impl<'a> StreamFollower<'a> {
     }
 
     /// Waits for the next messages.
-    pub(crate) async fn next_batch(&mut self) -> Result<Batch, NatsError> {
+    pub async fn next_batch(&mut self) -> Result<Batch, NatsError> {
         loop {
             let batch = match &mut self.source {
                 FollowerSource::Poll => {
@@ -80,7 +80,7 @@ impl<'a> StreamFollower<'a> {
     }
 
     /// Deletes the temporary consumer, if there is one.
-    pub(crate) async fn close(&mut self) {
+    pub async fn close(&mut self) {
         match std::mem::replace(&mut self.source, FollowerSource::Poll) {
             FollowerSource::Poll => {}
             FollowerSource::Scan(mut scan) => scan.close().await,

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use jetsink_base::text::{on_one_line, typos};
 use tokio::time::timeout;
 
 use super::setup::stream_names;
-use crate::base::text::{on_one_line, typos};
-use crate::nats::client::connect::Connection;
-use crate::nats::error::NatsError;
+use crate::client::connect::Connection;
+use crate::error::NatsError;
 
 const MAX_LISTED: usize = 10;
 const MAX_TYPOS: usize = 2;
@@ -17,7 +17,7 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(1);
 const INTERNAL_PREFIXES: [&str; 2] = ["$MQTT_", "advisories-"];
 
 /// The error for a stream that does not exist, with the streams that the user may mean.
-pub(crate) async fn unknown_stream(connection: &Connection, name: &str) -> NatsError {
+pub async fn unknown_stream(connection: &Connection, name: &str) -> NatsError {
     let error = NatsError::no_stream(name);
     match likely_streams(connection, Some(name)).await {
         Some(hint) => NatsError::Missing(format!("{error}. {hint}")),
@@ -27,7 +27,7 @@ pub(crate) async fn unknown_stream(connection: &Connection, name: &str) -> NatsE
 
 /// A sentence that lists the streams with a similar name, or else the first streams of the account.
 /// `None` if the account has no stream, or the server does not list them.
-pub(crate) async fn likely_streams(connection: &Connection, name: Option<&str>) -> Option<String> {
+pub async fn likely_streams(connection: &Connection, name: Option<&str>) -> Option<String> {
     let listing = timeout(LIST_TIMEOUT, Box::pin(stream_names(connection)));
     hint(name, listing.await.ok()?.ok()?)
 }

@@ -11,18 +11,18 @@
 
 use std::time::Duration;
 
+use jetsink_base::backoff::Rng;
+use jetsink_jetstream::api::{ConsumerInfo, REDRIVE_LOCK, StreamInfo};
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
 use super::bulk::{DELETE_TIMEOUT, nanoseconds};
-use crate::base::backoff::Rng;
-use crate::jetstream::api::{ConsumerInfo, REDRIVE_LOCK, StreamInfo};
-use crate::nats::client::api::Api;
-use crate::nats::client::connect::Connection;
-use crate::nats::error::ApiError;
+use crate::client::api::Api;
+use crate::client::connect::Connection;
+use crate::error::ApiError;
 
 /// The server deletes the consumer after this time without a pull.
-pub(crate) const LOCK_LIFETIME: Duration = Duration::from_secs(15);
+pub const LOCK_LIFETIME: Duration = Duration::from_secs(15);
 /// Tokens are at least this large, which is beyond the end of any stream. They are less than twice
 /// as large, so that every JSON parser keeps them exact.
 const MIN_TOKEN: u64 = 1 << 52;
@@ -35,7 +35,7 @@ const CLUSTER_CLEANUP_TIME: Duration = Duration::from_secs(2);
 
 /// Who has created the consumer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum LockOwner {
+pub enum LockOwner {
     Nobody,
     This,
     /// With the token of the other client.
@@ -44,7 +44,7 @@ pub(crate) enum LockOwner {
 
 /// One client's requests for the lock of one stream.
 #[derive(Clone, Debug)]
-pub(crate) struct LockConsumer {
+pub struct LockConsumer {
     api: Api,
     stream: String,
     replicas: usize,
@@ -55,7 +55,7 @@ pub(crate) struct LockConsumer {
 }
 
 impl LockConsumer {
-    pub(crate) fn new(connection: &Connection, stream: &StreamInfo) -> Self {
+    pub fn new(connection: &Connection, stream: &StreamInfo) -> Self {
         Self {
             api: connection.api.clone(),
             stream: stream.config.name.clone(),
@@ -66,7 +66,7 @@ impl LockConsumer {
         }
     }
 
-    pub(crate) async fn owner(&self) -> Result<LockOwner, ApiError> {
+    pub async fn owner(&self) -> Result<LockOwner, ApiError> {
         let info = match self.api.consumer(&self.stream, REDRIVE_LOCK).await {
             Err(ApiError::ConsumerNotFound) => return Ok(LockOwner::Nobody),
             info => info?,
@@ -80,20 +80,20 @@ impl LockConsumer {
     }
 
     /// Returns the description that the present owner has given the consumer.
-    pub(crate) async fn description(&self) -> Result<String, ApiError> {
+    pub async fn description(&self) -> Result<String, ApiError> {
         let info = self.api.consumer(&self.stream, REDRIVE_LOCK).await?;
         Ok(info.config.description)
     }
 
     /// Waits until the consumer of another client, which is gone now, can have a successor.
-    pub(crate) async fn await_cleanup(&self) {
+    pub async fn await_cleanup(&self) {
         if self.is_in_old_cluster {
             sleep(CLUSTER_CLEANUP_TIME).await;
         }
     }
 
     /// Asks the server to create the consumer. Only [`owner`](Self::owner) proves who has the lock.
-    pub(crate) async fn create(&self, description: &str) -> Result<(), ApiError> {
+    pub async fn create(&self, description: &str) -> Result<(), ApiError> {
         let config = json!({
             "name": REDRIVE_LOCK,
             "description": description,
@@ -114,7 +114,7 @@ impl LockConsumer {
     }
 
     /// Restarts the lifetime of the consumer, whoever owns it.
-    pub(crate) async fn renew(&self) -> Result<(), ApiError> {
+    pub async fn renew(&self) -> Result<(), ApiError> {
         // Old servers move the start to the end of the stream, so the pull has room for no message.
         let pull = json!({ "batch": 1, "max_bytes": 1, "no_wait": true });
         match self.api.call_raw(&self.operation("MSG.NEXT"), &pull).await {
@@ -124,7 +124,7 @@ impl LockConsumer {
     }
 
     /// Deletes the consumer, unless another client owns it.
-    pub(crate) async fn release(&self) {
+    pub async fn release(&self) {
         let release = async {
             if self.owner().await? == LockOwner::This {
                 let operation = self.operation("DELETE");

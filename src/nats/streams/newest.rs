@@ -1,17 +1,17 @@
 //! Lists the subjects of a stream, and reads the newest message of each.
 
 use futures_util::future::try_join_all;
+use jetsink_jetstream::api::StreamInfo;
 use serde_json::json;
 
 use super::scan::{Batch, StreamScanner};
 use super::stored::found;
-use crate::jetstream::api::StreamInfo;
-use crate::nats::error::{ApiError, NatsError};
+use crate::error::{ApiError, NatsError};
 
 impl StreamScanner<'_> {
     /// The stored subjects that match the filter. `None` if there are more than `limit`, or if the
     /// response could close a leaf link.
-    pub(crate) async fn subjects(
+    pub async fn subjects(
         &self,
         filter: &str,
         limit: usize,
@@ -40,7 +40,7 @@ impl StreamScanner<'_> {
 
     /// Takes the subjects for one round trip from the list, and returns the newest message of those
     /// that have a message.
-    pub(crate) async fn take_newest(&self, subjects: &mut Vec<String>) -> Result<Batch, NatsError> {
+    pub async fn take_newest(&self, subjects: &mut Vec<String>) -> Result<Batch, NatsError> {
         let count = self.pages().concurrency().any;
         let taken = subjects.split_off(subjects.len().saturating_sub(count));
         let reader = self.pages().reader();

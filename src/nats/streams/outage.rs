@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use jetsink_base::backoff::{Backoff, Rng};
 use tokio::time::{Instant, sleep};
 
-use crate::base::backoff::{Backoff, Rng};
-use crate::nats::error::{ApiError, NatsError};
+use crate::error::{ApiError, NatsError};
 
 const BACKOFF: Backoff = Backoff::between(Duration::from_millis(500), Duration::from_secs(1));
 /// A server that is stopping or starting can deny for a moment that it has the stream.

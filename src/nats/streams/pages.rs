@@ -11,18 +11,18 @@ use std::sync::atomic::AtomicBool;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::{self, BoxStream};
+use jetsink_base::clock::Timestamp;
+use jetsink_jetstream::api::StreamInfo;
 use roaring::RoaringTreemap;
 
 use super::concurrency::Concurrency;
 use super::likely::unknown_stream;
 use super::outage::Outages;
 use super::scan::average_size;
-use crate::base::clock::Timestamp;
-use crate::jetstream::api::StreamInfo;
-use crate::nats::client::api::saturating_usize;
-use crate::nats::client::connect::Connection;
-use crate::nats::error::{ApiError, NatsError};
-use crate::nats::streams::stored::{StreamMessage, StreamReader, found};
+use crate::client::api::saturating_usize;
+use crate::client::connect::Connection;
+use crate::error::{ApiError, NatsError};
+use crate::streams::stored::{StreamMessage, StreamReader, found};
 
 /// A page ends at about this number of bytes. A single message may be larger.
 const PAGE_BYTES: usize = 2 << 20;
@@ -120,7 +120,7 @@ impl StreamPages {
     }
 
     /// How many messages of the stream's average size have these bytes together; at least one.
-    pub(crate) fn messages_in(&self, bytes: usize) -> usize {
+    pub fn messages_in(&self, bytes: usize) -> usize {
         let state = &self.info.state;
         (bytes / saturating_usize(average_size(state.bytes, state.messages))).max(1)
     }
@@ -208,10 +208,7 @@ impl StreamPages {
     }
 
     /// The messages with these sequences, in this order, as far as they exist and fit into a page.
-    pub(crate) async fn get_many(
-        &self,
-        mut sequences: Vec<u64>,
-    ) -> Result<Vec<StreamMessage>, NatsError> {
+    pub async fn get_many(&self, mut sequences: Vec<u64>) -> Result<Vec<StreamMessage>, NatsError> {
         sequences.truncate(PAGE_MESSAGES.min(self.messages_in(PAGE_BYTES)));
         let page = fill_page(self.read_each(sequences), u64::MAX, PAGE_MESSAGES).await?;
         Ok(page.messages)
@@ -268,7 +265,7 @@ impl StreamPages {
 
     /// The sequence that divides a range: the messages before it were stored before this time, and
     /// the others were not.
-    pub(crate) async fn boundary(
+    pub async fn boundary(
         &self,
         time: Timestamp,
         range: RangeInclusive<u64>,
@@ -277,11 +274,7 @@ impl StreamPages {
     }
 
     /// The sequence of the first message from `from` on whose subject matches the filter.
-    pub(crate) async fn first_matching(
-        &self,
-        from: u64,
-        filter: &str,
-    ) -> Result<Option<u64>, NatsError> {
+    pub async fn first_matching(&self, from: u64, filter: &str) -> Result<Option<u64>, NatsError> {
         let message = found(self.reader.next(from, filter).await)?;
         Ok(message.map(|message| message.sequence))
     }

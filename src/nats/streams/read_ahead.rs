@@ -8,8 +8,8 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::concurrency::{Concurrency, MAX_CONCURRENT_READS};
 use super::stored::{StreamMessage, StreamReader};
-use crate::nats::client::connect::Connection;
-use crate::nats::error::ApiError;
+use crate::client::connect::Connection;
+use crate::error::ApiError;
 
 /// The messages of one round trip take this much, if they are no larger than those of the last.
 /// Otherwise [`Concurrency`] bounds them.
@@ -22,7 +22,7 @@ type Response = (Location, Result<StreamMessage, ApiError>);
 /// Reads the expected messages along with the one that is asked for. A wrong expectation only costs
 /// time.
 #[derive(Debug)]
-pub(crate) struct ReadAhead {
+pub struct ReadAhead {
     connection: Arc<Connection>,
     expected: VecDeque<Location>,
     responses: VecDeque<Response>,
@@ -44,7 +44,7 @@ struct MeasuredStream {
 }
 
 impl ReadAhead {
-    pub(crate) fn new(connection: &Connection) -> Self {
+    pub fn new(connection: &Connection) -> Self {
         Self {
             connection: Arc::new(connection.clone()),
             expected: VecDeque::new(),
@@ -58,10 +58,7 @@ impl ReadAhead {
 
     /// Names the streams and sequences of the next calls of [`get`](Self::get), in their order.
     /// Their responses will be newer than this call.
-    pub(crate) fn plan<S: Into<Arc<str>>>(
-        &mut self,
-        locations: impl IntoIterator<Item = (S, u64)>,
-    ) {
+    pub fn plan<S: Into<Arc<str>>>(&mut self, locations: impl IntoIterator<Item = (S, u64)>) {
         let locations = locations.into_iter();
         self.expected = locations
             .map(|(stream, sequence)| (stream.into(), sequence))
@@ -71,16 +68,12 @@ impl ReadAhead {
     }
 
     /// Whether no further message is expected.
-    pub(crate) fn is_finished(&self) -> bool {
+    pub fn is_finished(&self) -> bool {
         self.expected.is_empty() && self.responses.is_empty() && self.in_flight.is_none()
     }
 
     /// As [`StreamReader::get`]. The expected messages before this one are forgotten.
-    pub(crate) async fn get(
-        &mut self,
-        stream: &str,
-        sequence: u64,
-    ) -> Result<StreamMessage, ApiError> {
+    pub async fn get(&mut self, stream: &str, sequence: u64) -> Result<StreamMessage, ApiError> {
         let wanted: Location = (stream.into(), sequence);
         loop {
             match self.responses.pop_front() {

@@ -2,9 +2,8 @@
 //! sink.
 
 use bytes::Bytes;
-
-use crate::delivery::Received;
-use crate::message::envelope::{Envelope, Incarnation};
+use jetsink_delivery::Received;
+use jetsink_message::envelope::{Envelope, Incarnation};
 
 /// A delivery that can be checked and written, and not settled: its reply subject is empty, and it
 /// belongs to no durable.

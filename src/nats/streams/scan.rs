@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use jetsink_jetstream::api::{StreamInfo, StreamState};
 use roaring::RoaringTreemap;
 
 use super::bulk::{BulkReader, PULL_MESSAGES};
@@ -18,10 +19,9 @@ use super::outage::{Notify, Outages};
 use super::pages::{PageRequest, StreamPages};
 use super::stored::StreamMessage;
 use super::temporary::{TemporaryConsumer, is_on_leader};
-use crate::jetstream::api::{StreamInfo, StreamState};
-use crate::nats::client::api::saturating_usize;
-use crate::nats::client::connect::Connection;
-use crate::nats::error::{ApiError, NatsError};
+use crate::client::api::saturating_usize;
+use crate::client::connect::Connection;
+use crate::error::{ApiError, NatsError};
 
 pub(super) const BATCH_MESSAGES: usize = 500;
 pub(super) const BATCH_BYTES: usize = 1 << 20;
@@ -41,15 +41,15 @@ const OUTAGE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Messages in the order of their sequences. A page has also messages that the filter excludes.
 #[derive(Debug, Default)]
-pub(crate) struct Batch {
-    pub(crate) messages: Vec<StreamMessage>,
+pub struct Batch {
+    pub messages: Vec<StreamMessage>,
     /// The sequences of the messages whose subject is not UTF-8, and so not exact.
-    pub(crate) inexact_subjects: Vec<u64>,
+    pub inexact_subjects: Vec<u64>,
 }
 
 /// The messages of a range that the stream removed before the scan reached them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Removed {
+pub enum Removed {
     NoneSeen,
     AtLeast(u64),
     /// The stream removed messages, and they may have had the selected subjects.
@@ -58,7 +58,7 @@ pub(crate) enum Removed {
 
 /// A stream to read from. All its scans fail once it is replaced by another stream of its name.
 #[derive(Clone)]
-pub(crate) struct StreamScanner<'a> {
+pub struct StreamScanner<'a> {
     pages: StreamPages,
     outage_timeout: Duration,
     pub(super) notify: Arc<Notify<'a>>,
@@ -67,7 +67,7 @@ pub(crate) struct StreamScanner<'a> {
 impl<'a> StreamScanner<'a> {
     /// Opens a scanner that waits for a server that restarts. `notify` gets a sentence when reading
     /// becomes slow.
-    pub(crate) async fn open(
+    pub async fn open(
         connection: &Connection,
         name: &str,
         notify: impl Fn(&str) + Send + Sync + 'a,
@@ -81,7 +81,7 @@ impl<'a> StreamScanner<'a> {
     }
 
     /// A silent scanner without retries, for a command that can be run again at no cost.
-    pub(crate) fn over(pages: StreamPages) -> Self {
+    pub fn over(pages: StreamPages) -> Self {
         Self {
             pages,
             outage_timeout: Duration::ZERO,
@@ -90,7 +90,7 @@ impl<'a> StreamScanner<'a> {
     }
 
     /// The stream as it was at the start.
-    pub(crate) fn stream(&self) -> &StreamInfo {
+    pub fn stream(&self) -> &StreamInfo {
         &self.pages.info
     }
 
@@ -98,12 +98,12 @@ impl<'a> StreamScanner<'a> {
         self.pages.connection()
     }
 
-    pub(crate) const fn pages(&self) -> &StreamPages {
+    pub const fn pages(&self) -> &StreamPages {
         &self.pages
     }
 
     /// Reads a range. The server leaves out most messages that do not match the filter.
-    pub(crate) fn range(&self, sequences: RangeInclusive<u64>, filter: Option<String>) -> Scan<'a> {
+    pub fn range(&self, sequences: RangeInclusive<u64>, filter: Option<String>) -> Scan<'a> {
         let state = &self.stream().state;
         Scan {
             scanner: self.clone(),
@@ -127,7 +127,7 @@ impl<'a> StreamScanner<'a> {
     }
 
     /// Reads those of the sequences that the stream has.
-    pub(crate) fn set(&self, sequences: RoaringTreemap) -> Scan<'a> {
+    pub fn set(&self, sequences: RoaringTreemap) -> Scan<'a> {
         let range = sequences.min().unwrap_or(1).max(1)..=sequences.max().unwrap_or(0);
         Scan {
             only: Some(sequences),
@@ -136,11 +136,7 @@ impl<'a> StreamScanner<'a> {
     }
 
     /// The sequence of the first message from `from` on whose subject matches the filter.
-    pub(crate) async fn first_matching(
-        &self,
-        from: u64,
-        filter: &str,
-    ) -> Result<Option<u64>, NatsError> {
+    pub async fn first_matching(&self, from: u64, filter: &str) -> Result<Option<u64>, NatsError> {
         let request = || self.pages.first_matching(from, filter);
         self.outages().retry(request).await
     }
@@ -152,7 +148,7 @@ impl<'a> StreamScanner<'a> {
     }
 
     /// The present state of the stream. Waits for a server that restarts.
-    pub(crate) async fn current_state(&self) -> Result<StreamState, NatsError> {
+    pub async fn current_state(&self) -> Result<StreamState, NatsError> {
         let request = || async { Ok(self.connection().stream(&self.stream().config.name).await?) };
         match Box::pin(self.outages().retry(request)).await {
             Ok(current) if current.is_same_as(self.stream().created_at()) => Ok(current.state),
@@ -208,7 +204,7 @@ enum BulkSource {
 }
 
 /// Reads each wanted message once. Call [`close`](Self::close) if you stop before the end.
-pub(crate) struct Scan<'a> {
+pub struct Scan<'a> {
     scanner: StreamScanner<'a>,
     bulk_source: BulkSource,
     /// The most messages of a page or a pull.
@@ -240,30 +236,30 @@ pub(crate) struct Scan<'a> {
 
 impl Scan<'_> {
     /// Reads only from the stream's leader. Another replica can still have deleted messages.
-    pub(crate) const fn on_leader(mut self) -> Self {
+    pub const fn on_leader(mut self) -> Self {
         self.bulk_source = BulkSource::Leader;
         self
     }
 
     /// Uses no consumer.
-    pub(crate) const fn in_pages(mut self) -> Self {
+    pub const fn in_pages(mut self) -> Self {
         self.bulk_source = BulkSource::Nowhere;
         self
     }
 
     /// Reads at most `limit` messages at a time.
-    pub(crate) const fn at_most(mut self, limit: usize) -> Self {
+    pub const fn at_most(mut self, limit: usize) -> Self {
         self.max_ahead = limit;
         self
     }
 
     /// The first sequence that no batch has covered; `None` after the last.
-    pub(crate) fn position(&self) -> Option<u64> {
+    pub fn position(&self) -> Option<u64> {
         (self.next < self.end()).then_some(self.next)
     }
 
     /// The number of sequences of the range that are read.
-    pub(crate) const fn done(&self) -> u64 {
+    pub const fn done(&self) -> u64 {
         self.next - *self.sequences.start()
     }
 
@@ -273,7 +269,7 @@ impl Scan<'_> {
     }
 
     /// What the stream has removed from the part of a range that is read, before it was read.
-    pub(crate) fn removed(&self) -> Removed {
+    pub fn removed(&self) -> Removed {
         let counted = self.first_read.filter(|_| self.filter.is_none());
         let holes = counted.map_or(0, |first| self.next - first - self.messages_read);
         let new_holes = holes.saturating_sub(deleted_sequences(&self.scanner.stream().state));
@@ -288,7 +284,7 @@ impl Scan<'_> {
     }
 
     /// The next message; `None` at the end.
-    pub(crate) async fn next(&mut self) -> Result<Option<StreamMessage>, NatsError> {
+    pub async fn next(&mut self) -> Result<Option<StreamMessage>, NatsError> {
         if self.buffered.is_empty()
             && let Some(batch) = Box::pin(self.next_batch()).await?
         {
@@ -298,7 +294,7 @@ impl Scan<'_> {
     }
 
     /// The next messages; `None` at the end.
-    pub(crate) async fn next_batch(&mut self) -> Result<Option<Batch>, NatsError> {
+    pub async fn next_batch(&mut self) -> Result<Option<Batch>, NatsError> {
         if !std::mem::replace(&mut self.has_begun, true) {
             Box::pin(self.open_consumer()).await;
         }
@@ -330,7 +326,7 @@ impl Scan<'_> {
     }
 
     /// Deletes the temporary consumer, if there is one.
-    pub(crate) async fn close(&mut self) {
+    pub async fn close(&mut self) {
         if let Some(bulk) = self.bulk.take() {
             Box::pin(bulk.close()).await;
         }

@@ -10,12 +10,12 @@
 use std::ops::Range;
 
 use futures_util::{StreamExt as _, stream};
+use jetsink_base::subject::SubjectPattern;
 
 use super::scan::{StreamScanner, average_size, to_u64};
 use super::stored::{StreamMessage, StreamReader, found};
-use crate::base::subject::SubjectPattern;
-use crate::nats::client::api::saturating_usize;
-use crate::nats::error::{ApiError, NatsError};
+use crate::client::api::saturating_usize;
+use crate::error::{ApiError, NatsError};
 
 /// The expected size of the matches in a window.
 const WINDOW_BYTES: u64 = 4 << 20;
@@ -28,7 +28,7 @@ const WIDENING_FACTOR: u64 = 8;
 
 /// The end of a range at which a search begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum SearchOrder {
+pub enum SearchOrder {
     NewestFirst,
     OldestFirst,
 }
@@ -148,7 +148,7 @@ enum Matches {
 }
 
 /// A search for some messages that match one filter.
-pub(crate) struct StreamSearch<'a> {
+pub struct StreamSearch<'a> {
     scanner: &'a StreamScanner<'a>,
     filter: String,
     order: SearchOrder,
@@ -157,12 +157,12 @@ pub(crate) struct StreamSearch<'a> {
     wanted: u64,
     estimate: Estimate,
     /// The messages that were found, in the order of the search. The caller may take them.
-    pub(crate) found: Vec<StreamMessage>,
+    pub found: Vec<StreamMessage>,
 }
 
 impl<'a> StreamSearch<'a> {
     /// Searches for `wanted` messages among those that the stream had from the sequence `first` on.
-    pub(crate) fn new(
+    pub fn new(
         scanner: &'a StreamScanner<'a>,
         filter: String,
         first: u64,
@@ -186,17 +186,17 @@ impl<'a> StreamSearch<'a> {
     }
 
     /// Leaves out the messages from the sequence `end` on.
-    pub(crate) fn before(mut self, end: u64) -> Self {
+    pub fn before(mut self, end: u64) -> Self {
         self.unread.end = self.unread.end.min(end);
         self
     }
 
-    pub(crate) fn is_finished(&self) -> bool {
+    pub fn is_finished(&self) -> bool {
         self.wanted == 0 || self.unread.is_empty()
     }
 
     /// Reads the next window, and adds its matches to [`found`](Self::found).
-    pub(crate) async fn advance(&mut self) -> Result<(), NatsError> {
+    pub async fn advance(&mut self) -> Result<(), NatsError> {
         match self.estimate.next_window(self.wanted, self.readers()) {
             Window::Scan { matches } => Box::pin(self.read_by_scan(matches)).await,
             Window::Lanes {

@@ -1,10 +1,10 @@
 //! Lists, creates and updates streams.
 
+use jetsink_jetstream::api::{StreamInfo, StreamNames};
 use serde_json::{Value, json};
 
-use crate::jetstream::api::{StreamInfo, StreamNames};
-use crate::nats::client::connect::Connection;
-use crate::nats::error::{ApiError, NatsError};
+use crate::client::connect::Connection;
+use crate::error::{ApiError, NatsError};
 
 /// The configuration of a stream; `None` if the stream does not exist.
 ///
@@ -27,7 +27,7 @@ pub async fn stream_configuration(
 
 /// The subjects that match a filter and have messages; `None` if there are more than `limit`, which
 /// must not exceed the server's page of 100,000 subjects.
-pub(crate) async fn stream_subjects(
+pub async fn stream_subjects(
     connection: &Connection,
     stream: &str,
     filter: &str,
@@ -60,7 +60,7 @@ pub async fn create_stream(
 }
 
 /// Replaces the configuration of a stream, and returns it as the server has it.
-pub(crate) async fn update_stream(
+pub async fn update_stream(
     connection: &Connection,
     stream: &str,
     config: &Value,
@@ -74,7 +74,7 @@ fn config_of(mut info: Value) -> Option<Value> {
 }
 
 /// The names of all streams of the account.
-pub(crate) async fn stream_names(connection: &Connection) -> Result<Vec<String>, NatsError> {
+pub async fn stream_names(connection: &Connection) -> Result<Vec<String>, NatsError> {
     let mut names = Vec::new();
     loop {
         let request = json!({ "offset": names.len() });

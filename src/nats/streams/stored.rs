@@ -12,21 +12,21 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use jetsink_base::clock::Timestamp;
+use jetsink_jetstream::api::{Failure, nanoseconds};
+use jetsink_message::envelope::{
+    Body, Envelope, HeaderBlockError, Headers, SharedMetadata, SourceNames,
+};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::leaf::Read;
-use crate::base::clock::Timestamp;
-use crate::jetstream::api::{Failure, nanoseconds};
-use crate::message::envelope::{
-    Body, Envelope, HeaderBlockError, Headers, SharedMetadata, SourceNames,
-};
-use crate::nats::client::connect::Connection;
-use crate::nats::error::ApiError;
+use crate::client::connect::Connection;
+use crate::error::ApiError;
 
 /// A message with this header tells the server to publish other messages. The server knows only
 /// this spelling.
-pub(in crate::nats) const SCHEDULE: &str = "Nats-Schedule";
+pub(crate) const SCHEDULE: &str = "Nats-Schedule";
 
 /// One message as a stream stores it.
 #[derive(Clone, PartialEq, Eq)]
@@ -124,7 +124,7 @@ impl StreamMessage {
     }
 
     /// The same message as a delivery with this count.
-    pub(crate) fn into_envelope(self, source: &Arc<SourceNames>, delivery_count: u64) -> Envelope {
+    pub fn into_envelope(self, source: &Arc<SourceNames>, delivery_count: u64) -> Envelope {
         Envelope {
             subject: self.subject,
             headers: self.headers,
@@ -179,7 +179,7 @@ impl StreamReader {
 
     /// The messages of a range in their order, `concurrency` of them read at a time. Gaps are
     /// skipped, however long they are.
-    pub(in crate::nats) fn range(
+    pub(crate) fn range(
         &self,
         range: RangeInclusive<u64>,
         concurrency: usize,
@@ -220,7 +220,7 @@ impl StreamReader {
 
     /// The messages of a range whose subjects match one of the filters (none: all), filter by
     /// filter.
-    pub(in crate::nats) fn matching(
+    pub(crate) fn matching(
         &self,
         filters: Vec<String>,
         range: RangeInclusive<u64>,
@@ -249,7 +249,7 @@ impl StreamReader {
     ///
     /// # Errors
     /// As [`get`](Self::get).
-    pub async fn is_subject_exact(&self, message: &StreamMessage) -> Result<bool, ApiError> {
+    pub(crate) async fn is_subject_exact(&self, message: &StreamMessage) -> Result<bool, ApiError> {
         if !message.subject.contains(char::REPLACEMENT_CHARACTER) {
             return Ok(true);
         }
@@ -258,7 +258,7 @@ impl StreamReader {
     }
 
     /// The subject that a user must be permitted to publish to.
-    pub(in crate::nats) fn subject(&self) -> String {
+    pub(crate) fn subject(&self) -> String {
         self.connection
             .api
             .subject(&format!("STREAM.MSG.GET.{}", self.stream))
@@ -297,9 +297,7 @@ impl StreamReader {
 }
 
 /// `None` where the stream does not have the message.
-pub(crate) fn found(
-    response: Result<StreamMessage, ApiError>,
-) -> Result<Option<StreamMessage>, ApiError> {
+pub fn found(response: Result<StreamMessage, ApiError>) -> Result<Option<StreamMessage>, ApiError> {
     match response {
         Ok(message) => Ok(Some(message)),
         Err(ApiError::MessageNotFound) => Ok(None),

@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
+use jetsink_jetstream::api::{ConsumerInfo, StreamInfo};
 use serde_json::{Value, json};
 use tokio::task::unconstrained;
 use tokio::time::timeout;
 
 use super::bulk::{DELETE_TIMEOUT, nanoseconds};
-use crate::jetstream::api::{ConsumerInfo, StreamInfo};
-use crate::nats::client::connect::Connection;
-use crate::nats::error::ApiError;
+use crate::client::connect::Connection;
+use crate::error::ApiError;
 
 /// The server deletes the consumer after this time if jetsink does not.
 const INACTIVE_THRESHOLD: Duration = Duration::from_secs(30);
@@ -96,8 +96,9 @@ impl Drop for TemporaryConsumer {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_jetstream::api::ClusterInfo;
+
     use super::*;
-    use crate::jetstream::api::ClusterInfo;
 
     #[test]
     fn a_consumer_of_a_replicated_stream_must_name_the_leader() {

@@ -1,21 +1,21 @@
 //! The value of `--column`: `NAME[:TYPE]=EXPRESSION`, or an expression alone.
 
-use crate::base::value::DataType;
-use crate::message::expression::{ExpressionError, RowExpression};
+use jetsink_base::value::DataType;
+use jetsink_message::expression::{ExpressionError, RowExpression};
 
 /// A column, and the field path or expression that gives its values.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ColumnFlag {
-    pub(crate) name: String,
+pub struct ColumnFlag {
+    pub name: String,
     /// Whether the user has written the name, instead of leaving it to the expression.
     pub(crate) is_named: bool,
-    pub(crate) data_type: Option<DataType>,
-    pub(crate) value: RowExpression,
+    pub data_type: Option<DataType>,
+    pub value: RowExpression,
 }
 
 /// Why a text does not describe a column.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ColumnFlagError {
+pub enum ColumnFlagError {
     #[error("{error}; {}", error.remedy())]
     Expression { error: ExpressionError },
     #[error(
@@ -29,7 +29,7 @@ pub(crate) enum ColumnFlagError {
 impl ColumnFlag {
     /// Parses the flag's value. A column without a name is named after its expression, so
     /// `payload.total` and `payload.total:decimal` both give the column `total`.
-    pub(crate) fn parse(text: &str) -> Result<Self, ColumnFlagError> {
+    pub fn parse(text: &str) -> Result<Self, ColumnFlagError> {
         // The first `=` ends the name, unless it is part of an operator such as `==` or `>=`.
         let named = text.split_once('=').and_then(|(head, value)| {
             let (name, data_type) = split_type(head);
@@ -59,7 +59,7 @@ impl ColumnFlag {
 
     /// Like [`parse`](Self::parse), but refuses an expression that reads `item`, the current
     /// element of an array. An output with one row per message has no such element.
-    pub(crate) fn parse_without_items(text: &str) -> Result<Self, ColumnFlagError> {
+    pub fn parse_without_items(text: &str) -> Result<Self, ColumnFlagError> {
         let column = Self::parse(text)?;
         if column.value.reads_item() {
             return Err(ColumnFlagError::ReadsItem);
@@ -68,7 +68,7 @@ impl ColumnFlag {
     }
 
     /// The name with `_` in place of the punctuation of a path: `buyer.name` is `buyer_name`.
-    pub(crate) fn name_in_table(&self) -> String {
+    pub fn name_in_table(&self) -> String {
         let parts = self
             .name
             .split(|sign| sign == '.' || !is_name_character(sign));

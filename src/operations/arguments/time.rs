@@ -2,19 +2,19 @@
 
 use std::time::Duration;
 
+use jetsink_base::clock::{Clock as _, SystemClock, Timestamp};
+use jetsink_base::value::duration::parse as parse_duration;
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
 
 use super::ArgumentError;
-use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::config::parse_duration;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 const NANOSECONDS_PER_SECOND: i128 = 1_000_000_000;
 
 /// A time, and whether its text names the same instant when the command is repeated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum WrittenTime {
+pub enum WrittenTime {
     /// Such as `2026-11-30 14:00`.
     Absolute(Timestamp),
     /// Such as `2h` or `yesterday`.
@@ -22,11 +22,11 @@ pub(crate) enum WrittenTime {
 }
 
 impl WrittenTime {
-    pub(crate) fn parse(text: &str) -> Result<Self, ArgumentError> {
+    pub fn parse(text: &str) -> Result<Self, ArgumentError> {
         Self::parse_at(text, SystemClock.now())
     }
 
-    pub(crate) const fn timestamp(self) -> Timestamp {
+    pub const fn timestamp(self) -> Timestamp {
         match self {
             Self::Absolute(time) | Self::Relative(time) => time,
         }
@@ -65,7 +65,7 @@ impl WrittenTime {
 
 /// Parses a date, a time or an age. A time without an offset is in UTC, like every time that
 /// jetsink prints.
-pub(crate) fn parse_time(text: &str) -> Result<Timestamp, ArgumentError> {
+pub fn parse_time(text: &str) -> Result<Timestamp, ArgumentError> {
     WrittenTime::parse(text).map(WrittenTime::timestamp)
 }
 

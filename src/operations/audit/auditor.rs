@@ -15,6 +15,13 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_config::Settings;
+use jetsink_jetstream::api::nanoseconds;
+use jetsink_message::envelope::Identity;
+use jetsink_nats::{Connection, StreamPages};
+use jetsink_sinks::SequenceCollector;
+use jetsink_sinks_contract::{ReadScope, RecordVisitor};
 use roaring::RoaringTreemap;
 
 use super::destinations::SinkReaders;
@@ -29,13 +36,7 @@ use super::successors::{self, RedrivenCopyIndex};
 use super::tally::{AuditTally, UncheckedCause};
 use super::window::{AuditWindow, SequenceStatus, UnaccountedSequences, WINDOW_SEQUENCES};
 use super::{AuditError, AuditRequest};
-use crate::base::clock::Timestamp;
-use crate::config::Settings;
-use crate::jetstream::api::nanoseconds;
-use crate::message::envelope::Identity;
-use crate::nats::{Connection, StreamPages};
-use crate::operations::progress::ProgressReporter;
-use crate::sinks::{ReadScope, RecordVisitor, SequenceCollector};
+use crate::progress::ProgressReporter;
 
 /// By default the audit includes this many sequences before the first message of the stream. A work
 /// queue has no settled messages, but its sink can still show doubled ones and gaps.
@@ -43,7 +44,7 @@ const LOOKBACK_SEQUENCES: u64 = 1_000_000;
 
 /// Audits one pipeline with all its partitions. The fields are the data sources that the steps of
 /// the audit share.
-pub(crate) struct Auditor<'a> {
+pub struct Auditor<'a> {
     pub(super) connection: &'a Connection,
     pub(super) settings: &'a Settings,
     pub(super) progress: &'a dyn ProgressReporter,
@@ -59,7 +60,7 @@ pub(crate) struct Auditor<'a> {
 impl<'a> Auditor<'a> {
     /// Opens the streams and takes a snapshot of the durables' positions. `discard_files` are files
     /// that `jetsink dlq discard --audit-file` wrote.
-    pub(crate) async fn new(
+    pub async fn new(
         connection: &'a Connection,
         settings: &'a Settings,
         sink_readers: SinkReaders,
@@ -88,7 +89,7 @@ impl<'a> Auditor<'a> {
     }
 
     /// Audits the requested messages and returns the report.
-    pub(crate) async fn run(&mut self, request: &AuditRequest) -> Result<AuditReport, AuditError> {
+    pub async fn run(&mut self, request: &AuditRequest) -> Result<AuditReport, AuditError> {
         let sequences = self.range(request).await?;
         let tally = self.audit(&sequences).await?;
         Ok(AuditReport {

@@ -1,23 +1,24 @@
 //! Reads the records of a sink back for an audit. Each partition of the pipeline has its own
 //! reader, unless the partitions share one sink.
 
-use super::AuditError;
-use crate::base::clock::Timestamp;
-use crate::config::{Partitioned, Settings};
-use crate::message::envelope::SourceNames;
-use crate::message::record::Record;
-use crate::operations::progress::{PhaseGuard, ProgressReporter};
-use crate::sinks::{
-    ReadBack, ReadBackError, ReadScope, RecordShape, RecordVisitor, RowKey, SequenceCollector,
-    StoredRecord,
+use jetsink_base::clock::Timestamp;
+use jetsink_config::{Partitioned, Settings};
+use jetsink_message::envelope::SourceNames;
+use jetsink_message::record::Record;
+use jetsink_sinks::SequenceCollector;
+use jetsink_sinks_contract::{
+    ReadBack, ReadBackError, ReadScope, RecordShape, RecordVisitor, RowKey, StoredRecord,
 };
+
+use super::AuditError;
+use crate::progress::{PhaseGuard, ProgressReporter};
 
 /// The progress is updated after this many records.
 const PROGRESS_STEP: u64 = 4096;
 
 /// Whether daemons on other machines may have stored messages of the pipeline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum OtherDaemons {
+pub enum OtherDaemons {
     /// The configuration decides: it may allow several daemons, each with a local sink.
     AsConfigured,
     /// The operator knows that there are none, whatever the configuration allows.
@@ -25,7 +26,7 @@ pub(crate) enum OtherDaemons {
 }
 
 /// Reads the records of one configuration.
-pub(crate) struct SinkReaders {
+pub struct SinkReaders {
     /// An entry is `None` if the partition's directory exists only on other machines.
     readers: Vec<Option<Box<dyn ReadBack>>>,
     /// Whether the sink stores a record per message, per array item or per key.
@@ -39,7 +40,7 @@ pub(crate) struct SinkReaders {
 impl SinkReaders {
     /// Opens the readers. This needs no NATS connection, so a caller can refuse an unsupported sink
     /// before it connects.
-    pub(crate) fn open(settings: &Settings, others: OtherDaemons) -> Result<Self, AuditError> {
+    pub fn open(settings: &Settings, others: OtherDaemons) -> Result<Self, AuditError> {
         let mut pipelines = settings.pipelines();
         let partitioned = settings.partitioned.as_ref();
         if partitioned.is_some_and(Partitioned::has_one_sink) {

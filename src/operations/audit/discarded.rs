@@ -8,6 +8,10 @@ use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, Read as _};
 use std::path::{Path, PathBuf};
 
+use jetsink_base::clock::Timestamp;
+use jetsink_base::input::expand_home;
+use jetsink_nats::{ApiError, Connection, NatsError};
+use jetsink_sinks_contract::RecordVisitor as _;
 use tokio::task::block_in_place;
 
 use super::AuditError;
@@ -15,12 +19,8 @@ use super::messages::StoredMessages;
 use super::snapshot::AuditSnapshot;
 use super::tally::AuditWarnings;
 use super::window::{AuditWindow, DeadLetterStatus};
-use crate::base::clock::Timestamp;
-use crate::base::input::expand_home;
-use crate::nats::{ApiError, Connection, NatsError};
-use crate::operations::discards::{self, DiscardRecordError, DiscardedMessage};
-use crate::operations::progress::ProgressReporter;
-use crate::sinks::RecordVisitor as _;
+use crate::discards::{self, DiscardRecordError, DiscardedMessage};
+use crate::progress::ProgressReporter;
 
 /// Bounds the memory for one line. A longer line is split into pieces, which fail to parse.
 const MAX_LINE_BYTES: u64 = 4 << 20;

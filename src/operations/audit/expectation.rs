@@ -6,17 +6,16 @@
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 
+use jetsink_base::subject::without_partition;
+use jetsink_config::Settings;
+use jetsink_message::envelope::{Envelope, SourceNames};
+use jetsink_nats::StreamMessage;
+use jetsink_sinks_contract::{RecordShape, RowKey};
+use jetsink_stages::GateError;
+
 use super::destinations::SinkReaders;
 use super::snapshot::AuditSnapshot;
-use crate::base::subject::without_partition;
-use crate::config::Settings;
-use crate::message::envelope::{Envelope, SourceNames};
-use crate::nats::StreamMessage;
-use crate::operations::preview::{
-    PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck, omit_body,
-};
-use crate::sinks::{RecordShape, RowKey};
-use crate::stages::GateError;
+use crate::preview::{PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck, omit_body};
 
 /// Predicts the records of messages.
 pub(super) struct RecordPredictor {

@@ -4,22 +4,20 @@
 
 use std::sync::Arc;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_config::Settings;
+use jetsink_message::envelope::SourceNames;
+use jetsink_message::record::Record;
+use jetsink_nats::{Connection, StreamPages};
+use jetsink_sinks_contract::{ColumnFill, ReadScope, RecordShape};
 use serde::Serialize;
 
 use super::expectation::RecordPredictor;
 use super::messages::{StoredMessages, sequences_between};
 use super::snapshot::AuditSnapshot;
 use super::{AuditError, AuditRequest};
-use crate::base::clock::Timestamp;
-use crate::config::Settings;
-use crate::message::envelope::SourceNames;
-use crate::message::record::Record;
-use crate::nats::{Connection, StreamPages};
-use crate::operations::preview::{
-    PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
-};
-use crate::operations::progress::ProgressReporter;
-use crate::sinks::{ColumnFill, ReadScope, RecordShape};
+use crate::preview::{PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck};
+use crate::progress::ProgressReporter;
 
 /// A batch is written once it has this many messages.
 const BATCH_MESSAGES: usize = 1000;
@@ -27,7 +25,7 @@ const BATCH_MESSAGES: usize = 1000;
 const BATCH_BYTES: usize = 8 << 20;
 
 /// A fill whose columns are checked. Nothing is written before [`run`](Self::run).
-pub(crate) struct FillPlan<'a> {
+pub struct FillPlan<'a> {
     snapshot: Arc<AuditSnapshot>,
     stream: StoredMessages<'a>,
     predictor: RecordPredictor,
@@ -39,44 +37,44 @@ pub(crate) struct FillPlan<'a> {
 
 /// What a fill has done.
 #[derive(Debug, Serialize)]
-pub(crate) struct FillReport {
+pub struct FillReport {
     pub(crate) first_sequence: u64,
     pub(crate) last_sequence: u64,
     /// The messages of that range which the stream has for this pipeline.
-    pub(crate) messages: u64,
+    pub messages: u64,
     /// The number of those messages that the current configuration rejects.
-    pub(crate) rejected: u64,
-    pub(crate) columns: Vec<ColumnReport>,
+    pub rejected: u64,
+    pub columns: Vec<ColumnReport>,
     /// Whether the stream has removed any of its messages.
     #[serde(skip)]
     has_removed_messages: bool,
 }
 
 #[derive(Debug, Default, Serialize)]
-pub(crate) struct ColumnReport {
-    pub(crate) name: String,
+pub struct ColumnReport {
+    pub name: String,
     /// The rows that have got a value.
-    pub(crate) filled: u64,
+    pub filled: u64,
     /// The values that the column does not take.
-    pub(crate) refused: u64,
+    pub refused: u64,
     /// The rows in which the column is still NULL.
-    pub(crate) nulls: u64,
+    pub nulls: u64,
 }
 
 impl FillReport {
     /// Whether no message was rejected and no value was refused.
-    pub(crate) fn is_complete(&self) -> bool {
+    pub fn is_complete(&self) -> bool {
         self.rejected == 0 && self.has_stored_every_value()
     }
 
     /// Whether no value was refused.
-    pub(crate) fn has_stored_every_value(&self) -> bool {
+    pub fn has_stored_every_value(&self) -> bool {
         self.columns.iter().all(|column| column.refused == 0)
     }
 
     /// The columns that can be NULL because the message of a row is gone. The rows of a stream that
     /// was recreated show only in their number.
-    pub(crate) fn beyond_stream(&self) -> impl Iterator<Item = &ColumnReport> {
+    pub fn beyond_stream(&self) -> impl Iterator<Item = &ColumnReport> {
         self.columns.iter().filter(|column| {
             let has_more_rows = column.nulls + column.filled > self.messages;
             column.nulls > 0 && (self.has_removed_messages || has_more_rows)
@@ -86,7 +84,7 @@ impl FillReport {
 
 impl<'a> FillPlan<'a> {
     /// Resolves the range of sequences, and checks that the sink can fill the columns `names`.
-    pub(crate) async fn new(
+    pub async fn new(
         connection: &'a Connection,
         settings: &Settings,
         request: &AuditRequest,
@@ -141,12 +139,12 @@ impl<'a> FillPlan<'a> {
     }
 
     /// The first and the last sequence that the fill reads.
-    pub(crate) const fn sequences(&self) -> (u64, u64) {
+    pub const fn sequences(&self) -> (u64, u64) {
         (self.report.first_sequence, self.report.last_sequence)
     }
 
     /// Fills the columns, and then counts the NULLs that remain in each.
-    pub(crate) async fn run(mut self) -> Result<FillReport, AuditError> {
+    pub async fn run(mut self) -> Result<FillReport, AuditError> {
         let sequences = sequences_between(self.report.first_sequence, self.report.last_sequence);
         let mut messages = self.stream.read("filling", &sequences);
         let mut writer = FillWriter {

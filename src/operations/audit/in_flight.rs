@@ -77,7 +77,7 @@ impl MessagesAboveFloor {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::operations::audit::messages::sequences_between;
+    use crate::audit::messages::sequences_between;
 
     /// The tally of the messages 1 to 5 without a trace. Later messages account for `superseded`.
     fn tally_of(

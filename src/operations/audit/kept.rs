@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use jetsink_nats::StreamMessage;
 use roaring::RoaringTreemap;
-
-use crate::nats::StreamMessage;
 
 /// Further messages are read from the stream each time.
 const MAX_BYTES: usize = 32 << 20;
@@ -64,9 +63,10 @@ fn size(message: &StreamMessage) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_base::clock::Timestamp;
+    use jetsink_message::envelope::Headers;
+
     use super::*;
-    use crate::base::clock::Timestamp;
-    use crate::message::envelope::Headers;
 
     fn half_of_the_memory(sequence: u64) -> StreamMessage {
         StreamMessage {

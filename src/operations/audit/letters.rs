@@ -1,15 +1,16 @@
 //! Reads the dead-letter stream for an audit. A message with a dead letter needs no record in the
 //! sink.
 
+use jetsink_base::clock::Timestamp;
+use jetsink_dead_letter::{Form, is_newer, summarise};
+use jetsink_nats::{Connection, NatsError, PublisherSettings, find_capturing_stream};
+use jetsink_sinks_contract::RecordVisitor as _;
+
 use super::AuditError;
 use super::messages::StoredMessages;
 use super::snapshot::AuditSnapshot;
 use super::window::{AuditWindow, DeadLetterStatus};
-use crate::base::clock::Timestamp;
-use crate::dead_letter::{Form, is_newer, summarise};
-use crate::nats::{Connection, NatsError, PublisherSettings, find_capturing_stream};
-use crate::operations::progress::ProgressReporter;
-use crate::sinks::RecordVisitor as _;
+use crate::progress::ProgressReporter;
 
 /// The dead-letter stream.
 pub(super) struct AuditedDeadLetters<'a> {

@@ -10,20 +10,20 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_base::text::shell_word;
+use jetsink_config::Settings;
+use jetsink_delivery::BoxFuture;
+use jetsink_diagnostics::{LEDGER_BEHIND, advise_on_lost_commits, advise_on_unexplained_gap};
+use jetsink_jetstream::api::{ConsumerInfo, StreamInfo};
+use jetsink_nats::Connection;
+use jetsink_pipeline::changes::{Harm, HarmKind};
+use jetsink_sinks_contract::{ReadBackError, ReadScope};
 use tokio::time::timeout;
 use tracing::{debug, info};
 
 use super::{AuditError, Auditor, OtherDaemons, SinkReaders};
-use crate::base::clock::Timestamp;
-use crate::base::text::shell_word;
-use crate::config::Settings;
-use crate::delivery::BoxFuture;
-use crate::diagnostics::{LEDGER_BEHIND, advise_on_lost_commits, advise_on_unexplained_gap};
-use crate::jetstream::api::{ConsumerInfo, StreamInfo};
-use crate::nats::Connection;
-use crate::operations::progress::ProgressReporter;
-use crate::pipeline::changes::{Harm, HarmKind};
-use crate::sinks::{ReadBackError, ReadScope};
+use crate::progress::ProgressReporter;
 
 /// The search delays the first pull by at most this time.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -34,7 +34,7 @@ const AUDITED_SEQUENCES: u64 = 1000;
 
 /// Finds an acknowledged message after the ledger's newest entry that the ledger lacks. If the search
 /// fails or times out, it logs the cause and returns what it has found so far.
-pub(crate) fn find_lost_commits<'a>(
+pub fn find_lost_commits<'a>(
     settings: &'a Settings,
     connection: &'a Connection,
     stream: &'a StreamInfo,

@@ -1,11 +1,11 @@
 //! Reads sets of stored messages, and shows the progress.
 
+use jetsink_nats::{ApiError, Connection, NatsError, Scan, StreamMessage, StreamScanner};
 use parking_lot::Mutex;
 use roaring::RoaringTreemap;
 
 use super::kept::KeptMessages;
-use crate::nats::{ApiError, Connection, NatsError, Scan, StreamMessage, StreamScanner};
-use crate::operations::progress::{PhaseGuard, ProgressReporter};
+use crate::progress::{PhaseGuard, ProgressReporter};
 
 /// The progress is updated after this many messages.
 const PROGRESS_STEP: u64 = 256;

@@ -40,32 +40,33 @@ mod window;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 
-pub(crate) use self::auditor::Auditor;
-pub(crate) use self::destinations::{OtherDaemons, SinkReaders};
-pub(crate) use self::fill::{FillPlan, FillReport};
-pub(crate) use self::lost_commits::find_lost_commits;
-pub(crate) use self::repair::RepairPlan;
-pub(crate) use self::report::AuditReport;
+use jetsink_base::clock::Timestamp;
+use jetsink_base::text::counted;
+use jetsink_nats::{ApiError, NatsError};
+use jetsink_sinks_contract::ReadBackError;
+use jetsink_stages::GateError;
+
+pub use self::auditor::Auditor;
+pub use self::destinations::{OtherDaemons, SinkReaders};
+pub use self::fill::{FillPlan, FillReport};
+pub use self::lost_commits::find_lost_commits;
+pub use self::repair::RepairPlan;
+pub use self::report::AuditReport;
 pub(crate) use self::snapshot::DurableStart;
-pub(crate) use self::tally::{AuditOutcome, UncheckedCause};
-use crate::base::clock::Timestamp;
-use crate::base::text::counted;
-use crate::nats::{ApiError, NatsError};
-use crate::sinks::ReadBackError;
-use crate::stages::GateError;
+pub use self::tally::{AuditOutcome, UncheckedCause};
 
 /// The messages to audit.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct AuditRequest {
+pub struct AuditRequest {
     /// A range that begins at 0 begins at the start of the durable.
-    pub(crate) sequences: Option<RangeInclusive<u64>>,
+    pub sequences: Option<RangeInclusive<u64>>,
     /// The audit begins shortly before this time.
-    pub(crate) since: Option<Timestamp>,
+    pub since: Option<Timestamp>,
 }
 
 /// Why an audit or a repair ends without a report.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum AuditError {
+pub enum AuditError {
     #[error(transparent)]
     Nats(#[from] NatsError),
     #[error(transparent)]

@@ -7,68 +7,66 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_base::reason::ReasonCode;
+use jetsink_config::Settings;
+use jetsink_delivery::{Rejected, Rejection};
+use jetsink_message::envelope::Envelope;
+use jetsink_nats::replayed;
+use jetsink_runner::{Added, Replay};
+use jetsink_sinks_contract::ReadBackError;
+use jetsink_stages::Gate;
 use roaring::RoaringTreemap;
 
 use super::AuditError;
 use super::auditor::Auditor;
 use super::report::AuditReport;
 use super::tally::AuditTally;
-use crate::base::clock::Timestamp;
-use crate::base::reason::ReasonCode;
-use crate::config::Settings;
-use crate::delivery::{Rejected, Rejection};
-use crate::message::envelope::Envelope;
-use crate::nats::replayed;
-use crate::operations::preview::{
-    PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
-};
-use crate::operations::replay::{OpenReplay, ReplayError, ReplayPurpose};
-use crate::runner::{Added, Replay};
-use crate::sinks::ReadBackError;
-use crate::stages::Gate;
+use crate::preview::{PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck};
+use crate::replay::{OpenReplay, ReplayError, ReplayPurpose};
 
 const BEFORE_LEDGER: &str = "it is older than all entries of the ledger, so it may have been applied before \
     the ledger began; if your tables lack it, pass --include-uncertain";
 
 /// What a repair would write. Nothing is written before [`Auditor::repair`] gets the plan.
 #[derive(Debug)]
-pub(crate) struct RepairPlan {
+pub struct RepairPlan {
     /// The sequences that the operator named.
     named: RoaringTreemap,
     /// The audit of the named messages.
-    pub(crate) tally: AuditTally,
+    pub tally: AuditTally,
     /// The missing messages that the pipeline would accept, by the index of their durable.
     writable: BTreeMap<u16, RoaringTreemap>,
     /// The number of missing messages that the repair leaves out.
-    pub(crate) unwritable: u64,
+    pub unwritable: u64,
     /// The messages to show to the operator: up to [`LISTED_MESSAGES`](Self::LISTED_MESSAGES)
     /// writable messages, and as many unwritable ones.
-    pub(crate) listed: Vec<PlannedMessage>,
+    pub listed: Vec<PlannedMessage>,
 }
 
 impl RepairPlan {
-    pub(crate) const LISTED_MESSAGES: u64 = 20;
+    pub const LISTED_MESSAGES: u64 = 20;
 
     /// How many messages the repair would write.
-    pub(crate) fn writable(&self) -> u64 {
+    pub fn writable(&self) -> u64 {
         self.writable.values().map(RoaringTreemap::len).sum()
     }
 }
 
 /// A missing message.
 #[derive(Debug)]
-pub(crate) struct PlannedMessage {
-    pub(crate) sequence: u64,
-    pub(crate) stored_at: Timestamp,
-    pub(crate) subject: String,
+pub struct PlannedMessage {
+    pub sequence: u64,
+    pub stored_at: Timestamp,
+    pub subject: String,
     /// Why the repair leaves the message out.
-    pub(crate) obstacle: Option<String>,
+    pub obstacle: Option<String>,
 }
 
 impl Auditor<'_> {
     /// Audits the named messages, and previews those that are missing. Those below the lowest entry
     /// of a ledger count as writable only with `includes_uncertain`.
-    pub(crate) async fn plan_repair(
+    pub async fn plan_repair(
         &mut self,
         ranges: &[RangeInclusive<u64>],
         includes_uncertain: bool,
@@ -135,7 +133,7 @@ impl Auditor<'_> {
     }
 
     /// Writes the messages of the plan, and audits the named messages again.
-    pub(crate) async fn repair(&mut self, plan: RepairPlan) -> Result<AuditReport, AuditError> {
+    pub async fn repair(&mut self, plan: RepairPlan) -> Result<AuditReport, AuditError> {
         // The stream may have removed messages while the operator was asked.
         self.stream.forget(&plan.tally.missing);
         let mut tally = plan.tally;

@@ -6,23 +6,23 @@ use super::auditor::Auditor;
 use super::tally::{AuditOutcome, AuditTally};
 
 #[derive(Debug)]
-pub(crate) struct AuditReport {
-    pub(crate) stream: String,
+pub struct AuditReport {
+    pub stream: String,
     /// The configured name of the durable. With partitions, it is the prefix of their durables.
-    pub(crate) durable: String,
+    pub durable: String,
     /// The name and the ack floor of each audited durable.
-    pub(crate) durables: Vec<(String, u64)>,
-    pub(crate) sink: &'static str,
+    pub durables: Vec<(String, u64)>,
+    pub sink: &'static str,
     /// A description of the sink's destination, worded to end a sentence.
-    pub(crate) destination: String,
+    pub destination: String,
     /// The audited sequences.
-    pub(crate) sequences: RoaringTreemap,
-    pub(crate) tally: AuditTally,
+    pub sequences: RoaringTreemap,
+    pub tally: AuditTally,
     /// The missing messages that are older than all entries of the sink's ledger. They may have been
     /// applied without that ledger, so no repair is advised for them.
-    pub(crate) before_ledger: RoaringTreemap,
+    pub before_ledger: RoaringTreemap,
     /// How many messages a repair has written; `None` for a plain audit.
-    pub(crate) repaired: Option<u64>,
+    pub repaired: Option<u64>,
 }
 
 impl AuditReport {
@@ -44,14 +44,14 @@ impl AuditReport {
     }
 
     /// Returns the sequence up to which all audited durables have settled every message.
-    pub(crate) fn ack_floor(&self) -> u64 {
+    pub fn ack_floor(&self) -> u64 {
         let floors = self.durables.iter().map(|(_, floor)| *floor);
         floors.min().unwrap_or_default()
     }
 
     /// Whether the operation has succeeded. An audit fails on any fault. A repair fails if a
     /// message is still missing or could not be checked, and ignores doubled messages.
-    pub(crate) fn has_succeeded(&self) -> bool {
+    pub fn has_succeeded(&self) -> bool {
         match self.repaired {
             Some(_) => self.unrepaired() == 0,
             None => !self.tally.has_faults(),
@@ -59,7 +59,7 @@ impl AuditReport {
     }
 
     /// How many messages have neither a record nor a reason to lack one.
-    pub(crate) fn unrepaired(&self) -> u64 {
+    pub fn unrepaired(&self) -> u64 {
         let tally = &self.tally;
         tally.missing.len() + tally.untraced.len() + tally.count(AuditOutcome::Unchecked)
     }

@@ -8,6 +8,9 @@
 
 use std::collections::BTreeMap;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_message::envelope::Identity;
+use jetsink_sinks_contract::ReadScope;
 use roaring::RoaringTreemap;
 
 use super::AuditError;
@@ -15,9 +18,6 @@ use super::auditor::Auditor;
 use super::expectation::HashedRowKey;
 use super::successors::UnaccountedMessage;
 use super::superseded::{NewerRows, RowEvidence};
-use crate::base::clock::Timestamp;
-use crate::message::envelope::Identity;
-use crate::sinks::ReadScope;
 
 /// One millisecond in nanoseconds. A table treats two creation times that are closer than this as
 /// the same stream.

@@ -6,14 +6,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_base::subject::SubjectPattern;
+use jetsink_config::Settings;
+use jetsink_jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds};
+use jetsink_message::envelope::{Identity, SourceNames, bucket_of};
+use jetsink_nats::{ApiError, Connection, NatsError, StreamMessage};
+
 use super::AuditError;
 use super::window::{DeliveryStatus, SequenceStatus};
-use crate::base::clock::Timestamp;
-use crate::base::subject::SubjectPattern;
-use crate::config::Settings;
-use crate::jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds};
-use crate::message::envelope::{Identity, SourceNames, bucket_of};
-use crate::nats::{ApiError, Connection, NatsError, StreamMessage};
 
 /// The server picks the first message of a durable slightly after its creation time, and the clocks
 /// of a cluster differ.

@@ -11,6 +11,8 @@
 
 use std::collections::HashMap;
 
+use jetsink_message::envelope::{Identity, Origin};
+use jetsink_nats::StreamMessage;
 use roaring::RoaringTreemap;
 
 use super::AuditError;
@@ -21,8 +23,6 @@ use super::restored::RestoredMessages;
 use super::snapshot::AuditSnapshot;
 use super::superseded::{self, RowEvidence};
 use super::tally::{AuditOutcome, AuditTally, MessageTrace, UncheckedCause};
-use crate::message::envelope::{Identity, Origin};
-use crate::nats::StreamMessage;
 
 /// The most messages that are examined together. It bounds the memory.
 const GROUP_SIZE: usize = 250_000;
@@ -302,8 +302,9 @@ fn original_of(message: &StreamMessage, snapshot: &AuditSnapshot) -> Identity {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_base::clock::Timestamp;
+
     use super::*;
-    use crate::base::clock::Timestamp;
 
     #[test]
     fn only_a_later_copy_makes_a_message_redriven() {

@@ -9,15 +9,15 @@
 
 use std::collections::HashMap;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_message::envelope::Identity;
+use jetsink_sinks_contract::{RecordTime, RecordVisitor, StoredRecord};
 use roaring::RoaringTreemap;
 
 use super::AuditError;
 use super::auditor::Auditor;
 use super::expectation::HashedRowKey;
 use super::successors::UnaccountedMessage;
-use crate::base::clock::Timestamp;
-use crate::message::envelope::Identity;
-use crate::sinks::{RecordTime, RecordVisitor, StoredRecord};
 
 /// The evidence in the table about a message that has no row with its own sequence. The variants
 /// are ordered from strongest to weakest, so `min` combines two results.

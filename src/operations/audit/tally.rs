@@ -16,7 +16,7 @@ const MAX_WARNINGS: usize = 20;
 
 /// The audit's result for one sequence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum AuditOutcome {
+pub enum AuditOutcome {
     Stored,
     /// A newer message with the same key has overwritten the row.
     Superseded,
@@ -41,7 +41,7 @@ pub(crate) enum AuditOutcome {
 
 impl AuditOutcome {
     /// Each outcome with its name in JSON and in text.
-    pub(crate) const NAMES: [(Self, &'static str, &'static str); 12] = [
+    pub const NAMES: [(Self, &'static str, &'static str); 12] = [
         (Self::Stored, "stored", "stored"),
         (Self::Superseded, "superseded", "superseded"),
         (Self::DeadLettered, "dead_lettered", "dead-lettered"),
@@ -59,7 +59,7 @@ impl AuditOutcome {
 
 /// Why a message without a record could not be checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum UncheckedCause {
+pub enum UncheckedCause {
     /// Data that may hold its record could not be read.
     Unreadable,
     /// Another daemon may have stored it on its own disk.
@@ -80,26 +80,26 @@ pub(super) enum MessageTrace {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct AuditTally {
+pub struct AuditTally {
     counts: BTreeMap<AuditOutcome, u64>,
-    pub(crate) missing: RoaringTreemap,
-    pub(crate) doubled: RoaringTreemap,
+    pub missing: RoaringTreemap,
+    pub doubled: RoaringTreemap,
     /// The messages that could not be checked, by cause. No set is empty.
-    pub(crate) unchecked: BTreeMap<UncheckedCause, RoaringTreemap>,
+    pub unchecked: BTreeMap<UncheckedCause, RoaringTreemap>,
     /// At least this many of the messages with [`UncheckedCause::InFlight`] are missing.
-    pub(crate) missing_in_flight: u64,
+    pub missing_in_flight: u64,
     /// The number of gone messages that have a record.
-    pub(crate) gone_stored: u64,
+    pub gone_stored: u64,
     /// The number of gone messages that have only a dead letter.
-    pub(crate) gone_dead_lettered: u64,
+    pub gone_dead_lettered: u64,
     /// The number of gone messages whose dead letter was discarded.
-    pub(crate) gone_discarded: u64,
+    pub gone_discarded: u64,
     /// The gone messages without any trace.
-    pub(crate) untraced: RoaringTreemap,
+    pub untraced: RoaringTreemap,
     /// The subset of `untraced` that should have left a trace.
-    pub(crate) lost: RoaringTreemap,
+    pub lost: RoaringTreemap,
     /// Redriven copies that are stored beside their original, or beside an earlier copy.
-    pub(crate) repeated: RoaringTreemap,
+    pub repeated: RoaringTreemap,
     /// The sequences with a record.
     pub(super) recorded: RoaringTreemap,
     /// For a stream that makes gaps of its own, the last recorded sequence that is older than the
@@ -107,11 +107,11 @@ pub(crate) struct AuditTally {
     pub(super) last_before_durable: Option<u64>,
     /// Data that may hold records or dead letters was not read. A warning names it.
     pub(crate) has_unread_data: bool,
-    pub(crate) warnings: AuditWarnings,
+    pub warnings: AuditWarnings,
 }
 
 impl AuditTally {
-    pub(crate) fn count(&self, outcome: AuditOutcome) -> u64 {
+    pub fn count(&self, outcome: AuditOutcome) -> u64 {
         self.counts.get(&outcome).copied().unwrap_or_default()
     }
 
@@ -192,7 +192,7 @@ impl AuditTally {
     }
 
     /// Whether every message is accounted for, if only as missing or lost.
-    pub(crate) fn is_complete(&self) -> bool {
+    pub fn is_complete(&self) -> bool {
         self.unchecked.is_empty() && self.untraced.len() == self.lost.len() && !self.has_unread_data
     }
 
@@ -219,7 +219,7 @@ impl AuditTally {
 
 /// A bounded set of warnings.
 #[derive(Debug, Default)]
-pub(crate) struct AuditWarnings {
+pub struct AuditWarnings {
     texts: BTreeSet<String>,
     is_truncated: bool,
 }
@@ -238,7 +238,7 @@ impl AuditWarnings {
         other.texts.into_iter().for_each(|text| self.add(text));
     }
 
-    pub(crate) fn texts(&self) -> impl Iterator<Item = &str> {
+    pub fn texts(&self) -> impl Iterator<Item = &str> {
         let more = self.is_truncated.then_some("more warnings are omitted");
         self.texts.iter().map(String::as_str).chain(more)
     }

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use jetsink_base::text::counted;
+use jetsink_jetstream::api::{AccountInfo, StreamInfo, limit};
+use jetsink_nats::{Connection, FactsReader, NatsError};
+
 use super::REQUEST_TIMEOUT;
-use crate::base::text::counted;
-use crate::jetstream::api::{AccountInfo, StreamInfo, limit};
-use crate::nats::{Connection, FactsReader, NatsError};
 
 /// A warning for each such stream. `new_durables` has their number for each stream.
 pub(crate) async fn warnings(

@@ -2,16 +2,18 @@
 
 use std::iter::repeat_n;
 
+use jetsink_config::Settings;
+use jetsink_diagnostics::Finding;
+use jetsink_jetstream::connection::ConnectionSettings;
+use jetsink_nats::Connection;
+
 use super::databases::{self, DatabaseDemand};
 use super::{PipelineState, nats};
-use crate::config::Settings;
-use crate::diagnostics::Finding;
-use crate::nats::{Connection, ConnectionSettings};
 
 /// The connections of the pipelines that are not running. Each finding about them comes with the
 /// name of the first pipeline that it concerns.
 #[derive(Default)]
-pub(crate) struct ConnectionCount {
+pub struct ConnectionCount {
     to_databases: Vec<DatabaseDemand>,
     to_nats: Vec<ConnectionSettings>,
     first_to_start: Option<String>,
@@ -20,7 +22,7 @@ pub(crate) struct ConnectionCount {
 impl ConnectionCount {
     /// Adds named pipelines of one account, and returns their states in the same order.
     /// `connection` was opened with the settings `account`.
-    pub(crate) async fn add(
+    pub async fn add(
         &mut self,
         connection: &Connection,
         account: &ConnectionSettings,
@@ -51,13 +53,13 @@ impl ConnectionCount {
     }
 
     /// Tries whether NATS admits the connections. `None` if all pipelines are running.
-    pub(crate) async fn assess_nats(&self) -> Option<(String, Finding)> {
+    pub async fn assess_nats(&self) -> Option<(String, Finding)> {
         let name = self.first_to_start.clone()?;
         Some((name, nats::probe(&self.to_nats).await))
     }
 
     /// Compares the connections with each limit of the databases.
-    pub(crate) async fn assess_databases(self) -> Vec<(String, Finding)> {
+    pub async fn assess_databases(self) -> Vec<(String, Finding)> {
         databases::assess(self.to_databases).await
     }
 }

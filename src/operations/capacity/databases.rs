@@ -2,12 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use jetsink_base::text::counted;
+use jetsink_base::value::Url;
+use jetsink_config::Settings;
+use jetsink_diagnostics::{Code, Finding, KnownCause};
+use jetsink_sinks_contract::sql::connection_limits::{
+    ConnectionLimit, ServerLimits, SinkConnections,
+};
+
 use super::PipelineState;
-use crate::base::text::counted;
-use crate::base::value::Url;
-use crate::config::Settings;
-use crate::diagnostics::{Code, Finding, KnownCause};
-use crate::sinks::table::connection_limits::{ConnectionLimit, ServerLimits, SinkConnections};
 
 /// The connections that are still to be opened with one URL.
 pub(super) struct DatabaseDemand {
@@ -126,8 +129,9 @@ fn warning(seen: &str) -> Finding {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_diagnostics::Level;
+
     use super::*;
-    use crate::diagnostics::Level;
 
     #[test]
     fn a_limit_is_a_warning_only_if_no_connection_stays_free() {

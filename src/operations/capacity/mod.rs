@@ -11,13 +11,13 @@
 pub(crate) mod consumers;
 mod count;
 mod databases;
-pub(crate) mod nats;
+pub mod nats;
 mod state;
 
 use std::time::Duration;
 
-pub(crate) use self::count::ConnectionCount;
-pub(crate) use self::state::PipelineState;
+pub use self::count::ConnectionCount;
+pub use self::state::PipelineState;
 
 /// How many requests, or attempts to connect, are in flight at once.
 const CONCURRENCY: usize = 8;

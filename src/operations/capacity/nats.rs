@@ -4,16 +4,17 @@
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use jetsink_base::error::chain;
+use jetsink_base::text::counted;
+use jetsink_config::Settings;
+use jetsink_diagnostics::{Code, Detail, Finding, KnownCause};
+use jetsink_jetstream::connection::ConnectionSettings;
+use jetsink_nats::Connection;
 
 use super::{CONCURRENCY, REQUEST_TIMEOUT};
-use crate::base::error::chain;
-use crate::base::text::counted;
-use crate::config::Settings;
-use crate::diagnostics::{Code, Detail, Finding, KnownCause};
-use crate::nats::{Connection, ConnectionSettings};
 
 /// The connections of a pipeline to its own account. A sink that publishes there has a second one.
-pub(crate) fn connections_of(settings: &Settings) -> usize {
+pub fn connections_of(settings: &Settings) -> usize {
     1 + usize::from(!settings.sink_facts().own_subjects().is_empty())
 }
 

@@ -3,18 +3,18 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use jetsink_config::Settings;
+use jetsink_nats::{ApiError, Connection, advisory_subjects, find_capturing_stream};
+use jetsink_pipeline::plan;
 use tokio::time::{sleep, timeout};
 
 use super::{CONCURRENCY, REQUEST_TIMEOUT};
-use crate::config::Settings;
-use crate::nats::{ApiError, Connection, advisory_subjects, find_capturing_stream};
-use crate::pipeline::plan;
 
 /// The time between two samples, which is far longer than the gap between two pulls.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(700);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum PipelineState {
+pub enum PipelineState {
     /// Its durable does not exist yet.
     New,
     Stopped,

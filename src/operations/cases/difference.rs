@@ -2,20 +2,20 @@
 
 use std::collections::BTreeMap;
 
+use jetsink_base::json::{self, Members};
+use jetsink_base::text::on_one_line;
+use jetsink_message::envelope::{Envelope, Metadata};
 use serde::Serialize;
 use serde_json::Value;
 
 use super::{METADATA_FIELDS, TestCase, rows};
-use crate::base::json::{self, Members};
-use crate::base::text::on_one_line;
-use crate::message::envelope::{Envelope, Metadata};
-use crate::operations::preview::{Preview, PreviewOutcome};
+use crate::preview::{Preview, PreviewOutcome};
 
 const STORED_PAYLOAD: &str = "stored_payload";
 
 /// One field that differs.
 #[derive(Debug, PartialEq, Eq, Serialize)]
-pub(crate) struct CaseDifference {
+pub struct CaseDifference {
     pub(crate) field: String,
     pub(crate) expected: Value,
     pub(crate) found: Value,
@@ -125,7 +125,7 @@ fn normalized(text: &str) -> String {
 
 impl CaseDifference {
     /// Describes the difference in one line for the user.
-    pub(crate) fn text(&self) -> String {
+    pub fn text(&self) -> String {
         if let (STORED_PAYLOAD, Value::String(expected), Value::String(found)) =
             (self.field.as_str(), &self.expected, &self.found)
         {

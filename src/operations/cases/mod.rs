@@ -7,6 +7,13 @@ mod rows;
 
 use std::collections::BTreeMap;
 
+use jetsink_base::error::chain;
+use jetsink_base::reason::ReasonCode;
+use jetsink_config::Settings;
+use jetsink_message::envelope::{Envelope, SourceNames};
+use jetsink_stages::GateError;
+use jetsink_stages::authenticity::Authenticity;
+use jetsink_stages::explain::for_subject;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -15,44 +22,37 @@ use super::finding::FindingReport;
 use super::message::OperationMessage;
 use super::preview::{Preview, PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck};
 use super::signing::{self, SignError, SigningKeySource};
-use crate::base::error::chain;
-use crate::base::reason::ReasonCode;
-use crate::config::Settings;
-use crate::message::envelope::{Envelope, SourceNames};
-use crate::stages::GateError;
-use crate::stages::authenticity::Authenticity;
-use crate::stages::explain::for_subject;
 
 /// One case: a message, and the expected result of the checks.
 #[derive(Debug)]
-pub(crate) struct TestCase {
-    pub(crate) name: String,
-    pub(crate) message: OperationMessage,
+pub struct TestCase {
+    pub name: String,
+    pub message: OperationMessage,
     /// The key that signs the message before the checks.
-    pub(crate) sign: Option<SigningKeySource>,
+    pub sign: Option<SigningKeySource>,
     /// Whether the signature check is skipped when the cases run with `--without-keys`.
-    pub(crate) assume_signed: bool,
+    pub assume_signed: bool,
     /// The expected outcome: `pass`, `skip`, the reason code of a rejection, or `warn` if a policy
     /// in mode `warn` reports the message.
-    pub(crate) expect: String,
+    pub expect: String,
     /// The stage of the rejection, if the case names one.
-    pub(crate) stage: Option<String>,
-    pub(crate) metadata: BTreeMap<String, Value>,
+    pub stage: Option<String>,
+    pub metadata: BTreeMap<String, Value>,
     /// The body that the sink must get.
-    pub(crate) stored_payload: Option<String>,
+    pub stored_payload: Option<String>,
     /// Headers that the sink must get. An empty value expects that it does not get the header.
-    pub(crate) stored_headers: BTreeMap<String, String>,
+    pub stored_headers: BTreeMap<String, String>,
     /// The table that must get the message.
-    pub(crate) table: Option<String>,
+    pub table: Option<String>,
     /// The rows that the table must get, each with the columns to compare.
-    pub(crate) rows: Option<Vec<ExpectedRow>>,
+    pub rows: Option<Vec<ExpectedRow>>,
 }
 
 /// The value of each column that a case names.
-pub(crate) type ExpectedRow = BTreeMap<String, toml::Value>;
+pub type ExpectedRow = BTreeMap<String, toml::Value>;
 
 /// The metadata fields that a test case can name.
-pub(crate) const METADATA_FIELDS: [&str; 6] = [
+pub const METADATA_FIELDS: [&str; 6] = [
     "message_id",
     "priority",
     "classification",
@@ -63,19 +63,19 @@ pub(crate) const METADATA_FIELDS: [&str; 6] = [
 
 /// The result of one case.
 #[derive(Serialize)]
-pub(crate) struct CaseResult {
-    pub(crate) name: String,
+pub struct CaseResult {
+    pub name: String,
     /// Whether everything is as expected.
-    pub(crate) passed: bool,
+    pub passed: bool,
     /// Whether the signature was assumed to be valid.
-    pub(crate) signature_assumed: bool,
-    pub(crate) expected: String,
+    pub signature_assumed: bool,
+    pub expected: String,
     /// The actual outcome; `None` if the checks could not run.
-    pub(crate) found: Option<FindingReport>,
+    pub found: Option<FindingReport>,
     /// The error that kept the checks from running.
-    pub(crate) error: Option<String>,
+    pub error: Option<String>,
     /// The metadata, stored payload, table or rows that differ from the expected ones.
-    pub(crate) differences: Vec<CaseDifference>,
+    pub differences: Vec<CaseDifference>,
 }
 
 /// Why a case cannot be previewed.
@@ -92,14 +92,14 @@ enum CaseError {
 }
 
 /// Runs test cases through the stages of a configuration, without writing anything.
-pub(crate) struct CaseEvaluator<'a> {
+pub struct CaseEvaluator<'a> {
     settings: &'a Settings,
     /// `None` with `--without-keys`. Each case then opens only the rules for its own subject.
     previewer: Option<Previewer>,
 }
 
 impl<'a> CaseEvaluator<'a> {
-    pub(crate) fn open(settings: &'a Settings, without_keys: bool) -> Result<Self, GateError> {
+    pub fn open(settings: &'a Settings, without_keys: bool) -> Result<Self, GateError> {
         let open = || Previewer::open(settings, PreviewStages::All, PreviewKeys::ExceptEncryption);
         Ok(Self {
             settings,
@@ -107,7 +107,7 @@ impl<'a> CaseEvaluator<'a> {
         })
     }
 
-    pub(crate) fn evaluate(&self, case: &TestCase) -> CaseResult {
+    pub fn evaluate(&self, case: &TestCase) -> CaseResult {
         let signature_assumed = self.previewer.is_none() && case.assume_signed;
         let mut result = CaseResult {
             name: case.name.clone(),

@@ -1,12 +1,12 @@
 //! Compares the table and rows that a message would get with those that a case of `jetsink test`
 //! expects.
 
+use jetsink_base::time::WrittenTime;
+use jetsink_sinks_contract::{RowValue, TableRows};
 use serde_json::Value;
 
 use super::difference::CaseDifference;
 use super::{ExpectedRow, TestCase};
-use crate::base::time::WrittenTime;
-use crate::sinks::{RowValue, TableRows};
 
 pub(super) fn compare(case: &TestCase, found: &TableRows) -> Vec<CaseDifference> {
     let mut differences = Vec::new();

@@ -1,11 +1,11 @@
 //! Prepares the MySQL sink of a nats-sinks configuration for translation. nats-sinks spreads over
 //! several keys what jetsink has in one setting each: `url`, `columns` and `key`.
 
+use jetsink_message::record::child_path;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 
 use super::JsonTable;
-use crate::message::record::child_path;
 
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'_').remove(b'-').remove(b'.');
 

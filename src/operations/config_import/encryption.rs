@@ -1,11 +1,11 @@
 //! Translates the section `encryption`. nats-sinks has defaults that its rules inherit, and a
 //! switch for all other subjects; jetsink has only rules. In both, the first matching rule wins.
 
+use jetsink_base::subject::SubjectPattern;
 use serde_json::{Value, json};
 
 use super::JsonTable;
 use super::protections::{encrypts, is_off, is_on};
-use crate::base::subject::SubjectPattern;
 
 /// The keys that a rule inherits.
 const INHERITED: [&str; 6] = [

@@ -6,13 +6,13 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
+use jetsink_config::directory::ConfigDirectory;
+use jetsink_config::{ConfigError, Environment, insert};
 use serde_json::{Value, json};
 
 use super::routing::{Routing, SinkSelection};
 use super::translate::{Translation, translate_named};
 use super::{FILE_HEADING, JsonTable, sections_as_toml};
-use crate::config::directory::ConfigDirectory;
-use crate::config::{ConfigError, Environment, insert};
 
 /// The file with the shared sections. No pipeline's name begins with `_`, so it cannot collide.
 const SHARED_FILE: &str = "_common.toml";
@@ -32,7 +32,7 @@ const NEW_DURABLES: &str = "nats.consumer: each pipeline has a new durable, whic
 
 /// Why a fan-out cannot be translated. nats-sinks also refuses such a fan-out.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum FanoutError {
+pub enum FanoutError {
     #[error("sink.type is not \"fanout\", so the result is one file: leave out --output")]
     NoFanout,
     #[error("{0} is written both in sink and at the top: keep one")]
@@ -57,7 +57,7 @@ struct FanoutPipelines {
 
 /// Why the directory was not written.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum DirectoryImportError {
+pub enum DirectoryImportError {
     #[error(transparent)]
     Fanout(#[from] FanoutError),
     #[error("cannot write into {}: {cause}", directory.display())]
@@ -69,20 +69,20 @@ pub(crate) enum DirectoryImportError {
 
 /// A directory of translated pipelines.
 #[derive(Debug)]
-pub(crate) struct ImportedDirectory {
+pub struct ImportedDirectory {
     directory: PathBuf,
-    pub(crate) paths: Vec<PathBuf>,
+    pub paths: Vec<PathBuf>,
     /// A line for each key that is not translated.
-    pub(crate) left_out: Vec<String>,
+    pub left_out: Vec<String>,
     /// The names of the pipelines whose sink could not be translated.
-    pub(crate) without_sink: Vec<String>,
+    pub without_sink: Vec<String>,
 }
 
 impl ImportedDirectory {
     /// Loads the written pipelines, so that the caller can report their problems. It omits
     /// pipelines without a translated sink, whose errors would be about a default sink that nobody
     /// chose.
-    pub(crate) fn load(&self) -> Result<ConfigDirectory, ConfigError> {
+    pub fn load(&self) -> Result<ConfigDirectory, ConfigError> {
         let mut directory = ConfigDirectory::load(&self.directory, &Environment::default(), None)?;
         for name in &self.without_sink {
             directory.pipelines.remove(name);

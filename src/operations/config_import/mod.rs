@@ -13,18 +13,18 @@ mod translate;
 
 use std::path::Path;
 
+use jetsink_base::json;
+use jetsink_config::{self as config, ConfigError, Environment};
 use serde_json::{Map, Value, json};
 
-pub(crate) use self::fanout::{DirectoryImportError, ImportedDirectory};
+pub use self::fanout::{DirectoryImportError, ImportedDirectory};
 use self::translate::{Translation, translate};
-use crate::base::json;
-use crate::config::{self, ConfigError, Environment};
 
 /// A configuration, or one of its sections.
 type JsonTable = Map<String, Value>;
 
 /// The name by which error messages refer to the translated file, which has no path.
-pub(crate) const FILE_NAME: &str = "the printed configuration";
+pub const FILE_NAME: &str = "the printed configuration";
 
 const FILE_HEADING: &str = "\
 # From a configuration of nats-sinks. What was off there is off here: [size_policy] can have limits that no message reaches, and a
@@ -51,7 +51,7 @@ const SECTIONS: [&str; 13] = [
 
 /// Why a text is not a configuration of nats-sinks.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ImportParseError {
+pub enum ImportParseError {
     #[error("not valid JSON: {0}")]
     NotJson(String),
     #[error("it is not a JSON object")]
@@ -60,7 +60,7 @@ pub(crate) enum ImportParseError {
 
 /// A configuration of nats-sinks.
 #[derive(Debug)]
-pub(crate) struct NatsSinksConfig {
+pub struct NatsSinksConfig {
     /// The parsed JSON file.
     theirs: JsonTable,
     /// A warning for each environment variable that turns a feature of nats-sinks on or off.
@@ -69,17 +69,17 @@ pub(crate) struct NatsSinksConfig {
 
 /// A translated configuration.
 #[derive(Debug)]
-pub(crate) struct TranslatedFile {
+pub struct TranslatedFile {
     /// The configuration as TOML.
-    pub(crate) text: String,
+    pub text: String,
     /// A message to the user for each key that could not be translated.
-    pub(crate) left_out: Vec<String>,
-    pub(crate) has_sink: bool,
+    pub left_out: Vec<String>,
+    pub has_sink: bool,
 }
 
 impl NatsSinksConfig {
     /// Parses the JSON. `variables` are the names of the environment variables that are set.
-    pub(crate) fn parse(
+    pub fn parse(
         text: &str,
         variables: impl Iterator<Item = String>,
     ) -> Result<Self, ImportParseError> {
@@ -93,7 +93,7 @@ impl NatsSinksConfig {
     }
 
     /// Translates the configuration into the text of one file.
-    pub(crate) fn into_file(self) -> Result<TranslatedFile, toml::ser::Error> {
+    pub fn into_file(self) -> Result<TranslatedFile, toml::ser::Error> {
         let Translation {
             settings,
             mut left_out,
@@ -108,10 +108,7 @@ impl NatsSinksConfig {
 
     /// Translates the sink `fanout`, and writes a pipeline for each named sink into a new
     /// directory.
-    pub(crate) fn write_directory(
-        self,
-        out: &Path,
-    ) -> Result<ImportedDirectory, DirectoryImportError> {
+    pub fn write_directory(self, out: &Path) -> Result<ImportedDirectory, DirectoryImportError> {
         let mut directory = fanout::import(self.theirs, out)?;
         directory.left_out.extend(self.switches);
         Ok(directory)
@@ -121,7 +118,7 @@ impl NatsSinksConfig {
 impl TranslatedFile {
     /// Loads the text as the daemon would. Without a sink, the problems of the default sink are
     /// taken out of the error, since nobody has chosen that sink.
-    pub(crate) fn check(&self) -> Result<(), ConfigError> {
+    pub fn check(&self) -> Result<(), ConfigError> {
         let loaded = config::parse(&self.text, Path::new(FILE_NAME), &Environment::default());
         loaded.map(drop).map_err(|mut error| {
             if !self.has_sink

@@ -3,11 +3,10 @@
 //!
 //! `theirs` is the nats-sinks configuration, and `ours` is its translation for jetsink.
 
+use jetsink_base::subject::SubjectPattern;
+use jetsink_base::value::ByteSize;
+use jetsink_stages::SizeLimits;
 use serde_json::{Map, Value};
-
-use crate::base::subject::SubjectPattern;
-use crate::base::value::ByteSize;
-use crate::stages::SizeLimits;
 
 /// Whether nats-sinks encrypts any subject. An enabled rule does so even if the section says
 /// `enabled: false`. A malformed section counts as encrypting, to be safe.

@@ -1,10 +1,10 @@
 use std::path::Path;
 
+use jetsink_config::{self as config, Environment, Loaded};
 use serde_json::{Value, json};
 
 use super::keys::KEYS;
 use super::translate::{Equivalent, Translation, translate};
-use crate::config::{self, Environment, Loaded};
 
 /// Translates a nats-sinks configuration. Returns the TOML, the keys that were left out, and the
 /// loaded settings.

@@ -5,6 +5,9 @@
 
 use std::time::Duration;
 
+use jetsink_base::secret::server_url::{self, UserInfo};
+use jetsink_base::value::{duration, size};
+use jetsink_config::insert;
 use serde_json::Value;
 
 use super::encryption::TranslatedEncryption;
@@ -13,9 +16,6 @@ use super::keys::{
 };
 use super::protections::{fill_emptied_rules, resolve_required_encryption};
 use super::{JsonTable, database};
-use crate::base::secret::server_url::{self, UserInfo};
-use crate::base::value::{duration, size};
-use crate::config::insert;
 
 /// The way to translate one key of nats-sinks. Unless stated otherwise, the first field is the name
 /// of the jetsink setting that gets the value.

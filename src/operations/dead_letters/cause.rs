@@ -4,7 +4,7 @@
 //! An error can end with the response of any destination, so this is a heuristic. Where it errs,
 //! one cause is shown as several, or two as one; `--error` and `--where` tell them apart.
 
-use crate::dead_letter::Summary;
+use jetsink_dead_letter::Summary;
 
 /// A cause is cut to this length. A long error was truncated at a place that depends on its values,
 /// so its end would make equal causes differ.
@@ -29,7 +29,7 @@ const BEFORE_A_DESCRIPTION: [&str; 5] = ["message", "reason", "title", "detail",
 
 /// Returns the letter's error with `N` for each number and `*` for each other value. For a letter
 /// without an error, returns the reason code.
-pub(crate) fn cause(letter: &Summary) -> String {
+pub fn cause(letter: &Summary) -> String {
     match &letter.error {
         Some(error) if !error.trim().is_empty() => cause_of_error(error),
         Some(_) | None => {
@@ -39,7 +39,7 @@ pub(crate) fn cause(letter: &Summary) -> String {
     }
 }
 
-pub(crate) fn cause_of_error(error: &str) -> String {
+pub fn cause_of_error(error: &str) -> String {
     // Anybody who may publish to the stream can store an error of any length.
     let error: String = error.chars().take(MAX_ERROR_CHARACTERS).collect();
     let cause: String = without_values(&error)

@@ -2,14 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use jetsink_nats::{Answer, NatsError, Refused, Requests};
+
 use super::letter::Letter;
 use super::session::DlqSession;
-use crate::nats::{Answer, NatsError, Refused, Requests};
 
 /// The result of deleting a dead letter, or one part of it. A large dead letter is stored as
 /// several messages, its *parts*.
 #[derive(Debug, PartialEq, Eq)]
-pub(in crate::operations) enum Deletion {
+pub(crate) enum Deletion {
     Deleted,
     /// A limit of the stream or somebody else deleted it first.
     GoneAlready,
@@ -30,7 +31,7 @@ impl Deletion {
 
 /// Deletes dead letters with all their parts. Returns one result for each letter, in order, and the
 /// error that cut the wait for the server's responses short, if any.
-pub(in crate::operations) async fn delete<'a>(
+pub(crate) async fn delete<'a>(
     session: &mut DlqSession,
     requests: &mut Requests,
     letters: impl IntoIterator<Item = &'a Letter>,

@@ -6,6 +6,10 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
 
+use jetsink_base::clock::{Clock as _, SystemClock};
+use jetsink_base::input::expand_home;
+use jetsink_base::text::json_for_terminal;
+use jetsink_nats::Requests;
 use serde_json::{Map, Value, json};
 
 use super::DlqError;
@@ -15,48 +19,44 @@ use super::letter::Letter;
 use super::reader::{LetterReader, ReadTally};
 use super::selection::ChosenLetters;
 use super::session::DlqSession;
-use crate::base::clock::{Clock as _, SystemClock};
-use crate::base::input::expand_home;
-use crate::base::text::json_for_terminal;
-use crate::nats::Requests;
-use crate::operations::discards::DiscardRecorder;
+use crate::discards::DiscardRecorder;
 
 /// About this many stored messages are deleted as a group, after one sync of the audit file.
 const GROUP_MESSAGES: usize = 500;
 
 /// Which dead letters to discard, and why.
-pub(crate) struct DiscardRequest {
-    pub(crate) chosen: ChosenLetters,
-    pub(crate) limit: u64,
+pub struct DiscardRequest {
+    pub chosen: ChosenLetters,
+    pub limit: u64,
     /// The operator's reason, for the audit lines.
-    pub(crate) because: String,
+    pub because: String,
     /// Without a file, the session's reporter gets the audit lines.
-    pub(crate) audit_file: Option<PathBuf>,
+    pub audit_file: Option<PathBuf>,
 }
 
 /// A discard that the stream allows. Nothing is deleted yet.
-pub(crate) struct DiscardPlan(DiscardRequest);
+pub struct DiscardPlan(DiscardRequest);
 
 /// The numbers of dead letters by their result.
 #[derive(Debug, Default)]
-pub(crate) struct DiscardCounts {
-    pub(crate) discarded: CountsByDurable,
+pub struct DiscardCounts {
+    pub discarded: CountsByDurable,
     /// Letters whose deletion failed.
-    pub(crate) kept: u64,
-    pub(crate) gone_already: u64,
+    pub kept: u64,
+    pub gone_already: u64,
     /// Skipped, since a newer jetsink made them.
-    pub(crate) newer: u64,
+    pub newer: u64,
 }
 
 /// How a discard ended.
-pub(crate) struct DiscardReport {
-    pub(crate) outcome: DiscardCounts,
+pub struct DiscardReport {
+    pub outcome: DiscardCounts,
     /// The error that ended the discard early, if any. The counts are valid in either case.
-    pub(crate) ended: Result<(), DlqError>,
+    pub ended: Result<(), DlqError>,
 }
 
 /// Opens the audit file for appending.
-pub(crate) fn open_audit_file(path: &Path) -> Result<File, DlqError> {
+pub fn open_audit_file(path: &Path) -> Result<File, DlqError> {
     let file = OpenOptions::new()
         .create(true)
         .append(true)
@@ -66,7 +66,7 @@ pub(crate) fn open_audit_file(path: &Path) -> Result<File, DlqError> {
 
 impl DiscardRequest {
     /// Checks that the stream allows deletions.
-    pub(crate) fn plan(self, session: &DlqSession) -> Result<DiscardPlan, DlqError> {
+    pub fn plan(self, session: &DlqSession) -> Result<DiscardPlan, DlqError> {
         session.require_deletable()?;
         Ok(DiscardPlan(self))
     }
@@ -74,7 +74,7 @@ impl DiscardRequest {
 
 impl DiscardPlan {
     /// Calls `on_letter` for each dead letter that would be discarded.
-    pub(crate) async fn inspect(
+    pub async fn inspect(
         &self,
         session: &mut DlqSession,
         mut on_letter: impl FnMut(&Letter),
@@ -92,7 +92,7 @@ impl DiscardPlan {
     }
 
     /// Discards the dead letters, until the last one is gone or `interrupted` completes.
-    pub(crate) async fn run(
+    pub async fn run(
         self,
         session: &mut DlqSession,
         interrupted: impl Future + Send,

@@ -4,23 +4,24 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use jetsink_base::text::on_one_line;
+use jetsink_dead_letter::Summary;
+
 use super::session::DlqSession;
-use crate::base::text::on_one_line;
-use crate::dead_letter::Summary;
 
 /// The most durables that are counted separately. All further durables share one count.
 const MAX_NAMED: usize = 10;
 
 /// How many dead letters each durable has.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct CountsByDurable {
+pub struct CountsByDurable {
     /// By durable and stream.
     named: BTreeMap<(String, String), u64>,
     others: u64,
 }
 
 impl CountsByDurable {
-    pub(crate) fn add(&mut self, letter: &Summary) {
+    pub fn add(&mut self, letter: &Summary) {
         let name = |name: &Option<String>| name.as_deref().unwrap_or("-").to_owned();
         let key = (name(&letter.consumer), name(&letter.stream));
         if self.named.len() < MAX_NAMED || self.named.contains_key(&key) {
@@ -31,12 +32,12 @@ impl CountsByDurable {
     }
 
     /// Returns the total number of dead letters.
-    pub(crate) fn letters(&self) -> u64 {
+    pub fn letters(&self) -> u64 {
         self.named.values().sum::<u64>() + self.others
     }
 
     /// Whether a letter belongs to a durable that the configuration does not have.
-    pub(crate) fn has_foreign(&self, session: &DlqSession) -> bool {
+    pub fn has_foreign(&self, session: &DlqSession) -> bool {
         let pipelines = session.pipelines.all();
         let is_own = |(durable, stream): &(String, String)| {
             pipelines
@@ -47,7 +48,7 @@ impl CountsByDurable {
     }
 
     /// Lists the counts. `title_of` gets a stream and a durable, and can give them another name.
-    pub(crate) fn listed(&self, title_of: impl Fn(&str, &str) -> Option<String>) -> String {
+    pub fn listed(&self, title_of: impl Fn(&str, &str) -> Option<String>) -> String {
         let named =
             self.named.iter().map(
                 |((durable, stream), count)| match title_of(stream, durable) {
@@ -61,7 +62,7 @@ impl CountsByDurable {
 
     /// Shows the counts to the operator if there are several durables, or one that is not
     /// configured.
-    pub(crate) fn report(&self, session: &DlqSession) {
+    pub fn report(&self, session: &DlqSession) {
         if self.named.len() > 1 || self.has_foreign(session) {
             session
                 .reporter

@@ -5,16 +5,16 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::nats::{NatsError, SendError};
+use jetsink_nats::{NatsError, SendError};
 
 /// Why one dead letter stays as it is, or is not imported. The operation goes on with the others.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct KeepReason(pub(crate) String);
+pub struct KeepReason(pub String);
 
 /// Why a redrive has ended because of another redrive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum OverlapError {
+pub enum OverlapError {
     #[error(
         "stopped: this redrive has lost its lock, so another may be sending the same dead letters; run the command again"
     )]
@@ -35,7 +35,7 @@ pub(crate) enum OverlapError {
 
 /// Why an operation, or its work on one dead letter, ended early.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum DlqError {
+pub enum DlqError {
     /// The server or the stream cannot be used.
     #[error(transparent)]
     Nats(#[from] NatsError),
@@ -74,11 +74,11 @@ impl From<SendError> for DlqError {
 }
 
 impl DlqError {
-    pub(crate) fn refused(text: impl Into<String>) -> Self {
+    pub fn refused(text: impl Into<String>) -> Self {
         Self::Refused(text.into())
     }
 
-    pub(in crate::operations) fn kept(why: impl Into<String>) -> Self {
+    pub(crate) fn kept(why: impl Into<String>) -> Self {
         Self::Kept(KeepReason(why.into()))
     }
 
@@ -89,9 +89,7 @@ impl DlqError {
 
 /// Moves a [`KeepReason`] into the inner result, so that `?` on the outer result propagates only
 /// the errors that end the operation.
-pub(crate) fn separate_kept<T>(
-    result: Result<T, DlqError>,
-) -> Result<Result<T, KeepReason>, DlqError> {
+pub fn separate_kept<T>(result: Result<T, DlqError>) -> Result<Result<T, KeepReason>, DlqError> {
     match result {
         Err(DlqError::Kept(why)) => Ok(Err(why)),
         other => other.map(Ok),

@@ -10,6 +10,8 @@ use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use jetsink_base::input::expand_home;
+use jetsink_nats::StreamMessage;
 use serde::{Deserialize, Serialize};
 
 use super::DlqError;
@@ -17,8 +19,6 @@ use super::durables::CountsByDurable;
 use super::reader::{LetterReader, ReadTally};
 use super::selection::ChosenLetters;
 use super::session::DlqSession;
-use crate::base::input::expand_home;
-use crate::nats::StreamMessage;
 
 /// The `schema` of a line.
 const SCHEMA: &str = "jetsink.dlq_export.v1";
@@ -68,13 +68,13 @@ impl ExportedLine {
 }
 
 /// The numbers of exported letters, and of the messages that were read or skipped.
-pub(crate) struct LetterExportReport {
-    pub(crate) exported: CountsByDurable,
-    pub(crate) tally: ReadTally,
+pub struct LetterExportReport {
+    pub exported: CountsByDurable,
+    pub tally: ReadTally,
 }
 
 /// Exports the chosen letters by calling `write` for each line, including its line break.
-pub(crate) async fn export(
+pub async fn export(
     session: &mut DlqSession,
     chosen: &ChosenLetters,
     mut write: impl FnMut(&str) -> io::Result<()>,
@@ -99,7 +99,7 @@ pub(crate) async fn export(
 
 /// Exports into a new file, and syncs it. After an error the file is deleted, since somebody could
 /// take it for complete.
-pub(crate) async fn export_to_file(
+pub async fn export_to_file(
     session: &mut DlqSession,
     chosen: &ChosenLetters,
     path: &Path,

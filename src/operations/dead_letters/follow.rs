@@ -3,6 +3,8 @@
 use std::io;
 use std::time::Duration;
 
+use jetsink_jetstream::api::nanoseconds;
+use jetsink_nats::NatsError;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::DlqError;
@@ -10,8 +12,6 @@ use super::letter::Letter;
 use super::reader::{LetterReader, skipped_newer};
 use super::selection::LetterSelection;
 use super::session::DlqSession;
-use crate::jetstream::api::nanoseconds;
-use crate::nats::NatsError;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Reads may fail for this long before the command gives up.
@@ -20,7 +20,7 @@ const MAX_SERVER_OUTAGE: Duration = Duration::from_secs(30);
 const MAX_STREAM_ABSENCE: Duration = Duration::from_secs(5);
 
 /// Calls `on_letter` for each new dead letter, until that fails or the stream is gone.
-pub(crate) async fn follow(
+pub async fn follow(
     selection: &LetterSelection,
     session: &mut DlqSession,
     mut on_letter: impl FnMut(&Letter) -> io::Result<()>,

@@ -11,15 +11,15 @@ const OVERHEAD_BYTES: usize = 64;
 
 /// Bounds for how often a value occurred. They are equal as long as all values fit into memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct CountBounds {
-    pub(crate) at_least: u64,
-    pub(crate) at_most: u64,
+pub struct CountBounds {
+    pub at_least: u64,
+    pub at_most: u64,
 }
 
 /// The counts of all values. When the memory is full, the rarer half is forgotten. So a frequent
 /// value is found, however late it first occurs.
 #[derive(Debug)]
-pub(crate) struct FrequentValues {
+pub struct FrequentValues {
     values: BTreeMap<String, CountBounds>,
     max_bytes: usize,
     bytes: usize,
@@ -37,7 +37,7 @@ impl Default for FrequentValues {
 
 impl FrequentValues {
     /// Creates a counter that uses about `max_bytes` of memory at most.
-    pub(crate) const fn within(max_bytes: usize) -> Self {
+    pub const fn within(max_bytes: usize) -> Self {
         Self {
             values: BTreeMap::new(),
             max_bytes,
@@ -47,7 +47,7 @@ impl FrequentValues {
         }
     }
 
-    pub(crate) fn add(&mut self, value: &str) {
+    pub fn add(&mut self, value: &str) {
         self.total += 1;
         if let Some(count) = self.values.get_mut(value) {
             count.at_least += 1;
@@ -82,7 +82,7 @@ impl FrequentValues {
 
     /// Returns the `limit` most frequent values, and the number of occurrences that their lower
     /// bounds do not account for.
-    pub(crate) fn top(&self, limit: usize) -> (Vec<(&str, CountBounds)>, u64) {
+    pub fn top(&self, limit: usize) -> (Vec<(&str, CountBounds)>, u64) {
         let mut all: Vec<_> = self
             .values
             .iter()

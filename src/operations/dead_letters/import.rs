@@ -7,55 +7,55 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use jetsink_base::clock::Timestamp;
+use jetsink_base::input::{InputError, Lines};
+use jetsink_base::json;
+use jetsink_base::subject::{SubjectPattern, is_service};
+use jetsink_dead_letter::{Form, ParseError, is_newer, summarise};
+use jetsink_jetstream::preflight::{Footprint, Headroom};
+use jetsink_message::envelope::{Headers, is_command};
+use jetsink_nats::{
+    Answer, NatsError, ReadAhead, Requests, StreamMessage, Ticket, WrongStream,
+    find_capturing_stream, found,
+};
 
 use super::durables::CountsByDurable;
 use super::export::ExportedLine;
 use super::session::DlqSession;
 use super::{DlqError, KeepReason, separate_kept};
-use crate::base::clock::Timestamp;
-use crate::base::input::{InputError, Lines};
-use crate::base::json;
-use crate::base::subject::{SubjectPattern, is_service};
-use crate::dead_letter::{Form, ParseError, is_newer, summarise};
-use crate::jetstream::preflight::{Footprint, Headroom};
-use crate::message::envelope::{Headers, is_command};
-use crate::nats::{
-    Answer, NatsError, ReadAhead, Requests, StreamMessage, Ticket, WrongStream,
-    find_capturing_stream, found,
-};
-use crate::operations::redrive::destinations::{DestinationStreams, InvalidConfirmation};
+use crate::redrive::destinations::{DestinationStreams, InvalidConfirmation};
 
 /// The longest line. No server accepts a message above 64 MiB, which is 86 MiB in base64. The rest
 /// is room for the escapes of JSON.
-pub(crate) const MAX_LINE_BYTES: u64 = 192 << 20;
+pub const MAX_LINE_BYTES: u64 = 192 << 20;
 /// Lines are published in groups. A group ends at this many lines, or at `GROUP_BYTES`.
 const GROUP_LINES: usize = 256;
 const GROUP_BYTES: usize = 2 << 20;
 
 /// The lines to import.
-pub(crate) struct ImportRequest {
-    pub(crate) lines: Lines,
+pub struct ImportRequest {
+    pub lines: Lines,
     /// The name of the input, for error messages.
-    pub(crate) source: String,
+    pub source: String,
     /// The subject to publish to, instead of the one in each line.
-    pub(crate) to: Option<String>,
+    pub to: Option<String>,
 }
 
 /// Counts of stored messages.
 #[derive(Debug, Default)]
-pub(crate) struct ImportCounts {
-    pub(crate) imported: u64,
+pub struct ImportCounts {
+    pub imported: u64,
     /// How many of these the stream had already.
-    pub(crate) already_there: u64,
-    pub(crate) refused: u64,
-    pub(crate) durables: CountsByDurable,
+    pub already_there: u64,
+    pub refused: u64,
+    pub durables: CountsByDurable,
 }
 
 /// How an import ended.
-pub(crate) struct ImportReport {
-    pub(crate) outcome: ImportCounts,
+pub struct ImportReport {
+    pub outcome: ImportCounts,
     /// The error that ended the import early, if any. The counts are valid in either case.
-    pub(crate) ended: Result<(), DlqError>,
+    pub ended: Result<(), DlqError>,
 }
 
 /// The message of a line.
@@ -83,7 +83,7 @@ struct LetterImporter<'a> {
 }
 
 impl ImportRequest {
-    pub(crate) async fn run(self, session: &mut DlqSession) -> Result<ImportReport, DlqError> {
+    pub async fn run(self, session: &mut DlqSession) -> Result<ImportReport, DlqError> {
         let mut import = LetterImporter {
             requests: Requests::open(&session.connection).await?,
             reads: ReadAhead::new(&session.connection),
@@ -107,7 +107,7 @@ async fn read_headroom(session: &DlqSession) -> Result<Headroom, NatsError> {
     Ok(session.connection.headroom(stream, ">").await?)
 }
 
-pub(crate) fn unreadable(source: &str, error: &InputError) -> DlqError {
+pub fn unreadable(source: &str, error: &InputError) -> DlqError {
     DlqError::refused(format!("cannot read {source}: {error}"))
 }
 

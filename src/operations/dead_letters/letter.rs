@@ -4,14 +4,14 @@
 //! A dead letter that is too large for one message is stored as a chain of *parts*, in which each
 //! part identifies the next.
 
+use jetsink_base::clock::Timestamp;
+use jetsink_dead_letter::{Form, PartId, Recovered, Summary, parse, part};
+use jetsink_nats::StreamMessage;
+use jetsink_stages::encryption::MessageName;
 use serde_json::{Map, Value, json};
 
 use super::DlqError;
 use super::session::DlqSession;
-use crate::base::clock::Timestamp;
-use crate::dead_letter::{Form, PartId, Recovered, Summary, parse, part};
-use crate::nats::StreamMessage;
-use crate::stages::encryption::MessageName;
 
 /// The limit for all parts of a dead letter together, which are in memory at once. No server
 /// accepts an original of more than 64 MiB.
@@ -19,23 +19,23 @@ const MAX_LETTER_BYTES: usize = 65 << 20;
 
 /// One dead letter.
 #[derive(Clone, Debug)]
-pub(crate) struct Letter {
+pub struct Letter {
     /// Its sequence in the dead-letter stream; that of the first part where it has several.
-    pub(crate) sequence: u64,
+    pub sequence: u64,
     /// The sequences of its other parts that were found.
-    pub(crate) others: Vec<u64>,
+    pub others: Vec<u64>,
     /// The part that has to come next; `None` where no part is missing.
-    pub(in crate::operations) next: Option<PartId>,
+    pub(crate) next: Option<PartId>,
     /// Another dead letter claims the same parts. Only one of the two can be genuine.
-    pub(in crate::operations) shares_parts: bool,
+    pub(crate) shares_parts: bool,
     /// When the dead-letter stream stored it.
     pub(crate) stored_at: Timestamp,
-    pub(crate) summary: Summary,
+    pub summary: Summary,
 }
 
 /// A dead letter, and the message of the dead-letter stream that holds it. `None` if the dead
 /// letter is split over several messages.
-pub(crate) type FoundLetter = (Letter, Option<StreamMessage>);
+pub type FoundLetter = (Letter, Option<StreamMessage>);
 
 impl Letter {
     /// Its approximate size in memory, in bytes.
@@ -71,7 +71,7 @@ impl Letter {
     }
 
     /// Whether a part is missing.
-    pub(crate) fn is_incomplete(&self) -> bool {
+    pub fn is_incomplete(&self) -> bool {
         match self.summary.form {
             Form::FirstPart => self.next.is_some() || self.others.is_empty(),
             Form::LaterPart => true,
@@ -92,7 +92,7 @@ impl Letter {
     }
 
     /// The reason code, or the error type where the dead letter has no reason.
-    pub(crate) fn reason(&self) -> &str {
+    pub fn reason(&self) -> &str {
         self.summary
             .reason
             .as_deref()
@@ -101,12 +101,12 @@ impl Letter {
     }
 
     /// When its message was rejected, or else when the dead letter was stored.
-    pub(crate) fn rejected_at(&self) -> Timestamp {
+    pub fn rejected_at(&self) -> Timestamp {
         self.summary.failed_at.unwrap_or(self.stored_at)
     }
 
     /// Returns the letter's metadata as a JSON object, with null for unknown values.
-    pub(crate) fn facts(&self) -> Map<String, Value> {
+    pub fn facts(&self) -> Map<String, Value> {
         let of_stream = [
             ("sequence", json!(self.sequence)),
             ("second_part_sequence", json!(self.others.first())),
@@ -156,7 +156,7 @@ impl Letter {
 
     /// The original, as far as the dead letter has it. An encrypted body is opened if the session
     /// has keys.
-    pub(crate) async fn original(
+    pub async fn original(
         &self,
         session: &mut DlqSession,
         message: Option<StreamMessage>,

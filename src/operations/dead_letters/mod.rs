@@ -18,23 +18,23 @@
 //! permissions. `discard` returns a plan first, so that the caller can ask the operator. The redrive is
 //! in `operations/redrive`.
 
-pub(crate) mod cause;
-pub(in crate::operations) mod delete;
-pub(crate) mod discard;
-pub(crate) mod durables;
+pub mod cause;
+pub(crate) mod delete;
+pub mod discard;
+pub mod durables;
 mod error;
-pub(crate) mod export;
-pub(crate) mod follow;
-pub(crate) mod frequent;
-pub(crate) mod import;
-pub(crate) mod letter;
-pub(crate) mod original;
-pub(crate) mod pipelines;
-pub(crate) mod previewed;
-pub(crate) mod provision;
-pub(crate) mod reader;
-pub(crate) mod selection;
-pub(crate) mod session;
-pub(crate) mod stats;
+pub mod export;
+pub mod follow;
+pub mod frequent;
+pub mod import;
+pub mod letter;
+pub mod original;
+pub mod pipelines;
+pub mod previewed;
+pub mod provision;
+pub mod reader;
+pub mod selection;
+pub mod session;
+pub mod stats;
 
-pub(crate) use self::error::{DlqError, KeepReason, OverlapError, separate_kept};
+pub use self::error::{DlqError, KeepReason, OverlapError, separate_kept};

@@ -5,18 +5,19 @@
 
 use std::sync::Arc;
 
+use jetsink_base::clock::{Clock as _, SystemClock};
+use jetsink_base::subject::{partition_of, without_partition};
+use jetsink_dead_letter::Recovered;
+use jetsink_nats::{ApiError, Connection, ReadAhead};
+
 use super::reader::{LetterReader, letter_at};
 use super::session::{DlqSession, Reporter};
 use super::{DlqError, KeepReason};
-use crate::base::clock::{Clock as _, SystemClock};
-use crate::base::subject::{partition_of, without_partition};
-use crate::dead_letter::Recovered;
-use crate::nats::{ApiError, Connection, ReadAhead};
-use crate::operations::message::OperationMessage;
+use crate::message::OperationMessage;
 
 /// The complete original of a dead letter in a stream. `sequences` are those of one or more of its
 /// parts.
-pub(crate) async fn original(
+pub async fn original(
     connection: &Connection,
     stream: &str,
     sequences: &[u64],
@@ -49,7 +50,7 @@ enum MissingOriginal {
 
 /// Finds the originals of successive dead letters, and batches the reads from their source streams.
 #[derive(Debug)]
-pub(crate) struct OriginalFinder {
+pub struct OriginalFinder {
     connection: Connection,
     reads: ReadAhead,
     /// A source stream was read since the last call of [`read_ahead`](Self::read_ahead).
@@ -62,7 +63,7 @@ pub(crate) struct OriginalFinder {
 }
 
 impl OriginalFinder {
-    pub(crate) fn new(connection: &Connection) -> Self {
+    pub fn new(connection: &Connection) -> Self {
         Self {
             connection: connection.clone(),
             reads: ReadAhead::new(connection),
@@ -74,7 +75,7 @@ impl OriginalFinder {
 
     /// Plans to read the originals of the upcoming letters if the last letter needed its source
     /// stream, since the next letters probably do too.
-    pub(in crate::operations) fn read_ahead(&mut self, letters: &LetterReader) {
+    pub(crate) fn read_ahead(&mut self, letters: &LetterReader) {
         if std::mem::take(&mut self.has_read) && self.reads.is_finished() {
             let unreadable = self.unreadable.as_ref().map(|(stream, _)| stream);
             self.reads.plan(letters.upcoming().filter_map(|letter| {
@@ -124,7 +125,7 @@ impl OriginalFinder {
     }
 
     /// Whether the source stream is known to have the original.
-    pub(in crate::operations) async fn is_stored(&mut self, letter: &Recovered) -> bool {
+    pub(crate) async fn is_stored(&mut self, letter: &Recovered) -> bool {
         self.stored(letter).await.is_ok()
     }
 
@@ -215,7 +216,7 @@ fn advice_for_redacted(headers: &[String]) -> String {
 }
 
 /// Why a dead letter with an encrypted body gives no original.
-pub(crate) const NEEDS_KEY: &str =
+pub const NEEDS_KEY: &str =
     "its payload is encrypted; jetsink dlq show, redrive and ui open it with --key-file FILE";
 
 /// Fails if the letter's body is still encrypted. The source stream is not a fallback then, because
@@ -228,7 +229,7 @@ fn require_opened(letter: &Recovered) -> Result<(), KeepReason> {
 }
 
 /// Builds the original from the dead letter alone. The error says what the letter lacks.
-pub(crate) fn original_in_letter(
+pub fn original_in_letter(
     letter: &Recovered,
     body_only: bool,
 ) -> Result<OperationMessage, KeepReason> {
@@ -267,9 +268,10 @@ pub(crate) fn original_in_letter(
 
 #[cfg(test)]
 mod tests {
+    use jetsink_dead_letter::Summary;
+    use jetsink_message::envelope::Headers;
+
     use super::*;
-    use crate::dead_letter::Summary;
-    use crate::message::envelope::Headers;
 
     fn letter(change: impl FnOnce(&mut Recovered)) -> Recovered {
         let mut headers = Headers::new();

@@ -3,32 +3,33 @@
 
 use std::path::{Path, PathBuf};
 
+use jetsink_base::input::expand_home;
+use jetsink_config::directory::{ConfigDirectory, is_generated, uses_same_account};
+use jetsink_config::{self as config, ConfigError, Environment, Loaded, Settings};
+use jetsink_dead_letter::Summary;
+use jetsink_jetstream::connection::ConnectionSettings;
+
 use super::{DlqError, KeepReason};
-use crate::base::input::expand_home;
-use crate::config::directory::{ConfigDirectory, is_generated, uses_same_account};
-use crate::config::{self, ConfigError, Environment, Loaded, Settings};
-use crate::dead_letter::Summary;
-use crate::nats::ConnectionSettings;
 
 /// The end of the name of a file whose pipeline a daemon has been told to stop.
 const STOPPED_SUFFIX: &str = ".toml.off";
 
 /// One configured pipeline.
 #[derive(Clone, Debug)]
-pub(crate) struct KnownPipeline {
+pub struct KnownPipeline {
     /// Its name in the directory; `None` for a single file.
-    pub(crate) name: Option<String>,
+    pub name: Option<String>,
     file: PathBuf,
-    pub(crate) loaded: Loaded,
+    pub loaded: Loaded,
 }
 
 /// The configuration of an operation. The default has no pipeline.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct KnownPipelines {
+pub struct KnownPipelines {
     list: Vec<KnownPipeline>,
     directory: Option<PathBuf>,
     /// One line for each file of the directory that is not valid.
-    pub(crate) warnings: Vec<String>,
+    pub warnings: Vec<String>,
     connected: Option<Box<ConnectedServer>>,
 }
 
@@ -42,23 +43,23 @@ struct ConnectedServer {
 }
 
 impl KnownPipeline {
-    pub(crate) const fn settings(&self) -> &Settings {
+    pub const fn settings(&self) -> &Settings {
         &self.loaded.settings
     }
 
     /// Whether the file was renamed to `.toml.off`, so that no daemon runs the pipeline.
-    pub(crate) fn is_stopped(&self) -> bool {
+    pub fn is_stopped(&self) -> bool {
         self.file.to_string_lossy().ends_with(STOPPED_SUFFIX)
     }
 
     /// Whether the running pipeline locks its output directory against other writers.
-    pub(crate) fn locks_directory(&self) -> bool {
+    pub fn locks_directory(&self) -> bool {
         let exclusive = self.settings().sink_sharing.exclusive_use();
         exclusive.is_some_and(|exclusive| exclusive.key == "directory")
     }
 
     /// Returns instructions for stopping only this pipeline in a daemon that runs a directory.
-    pub(in crate::operations) fn how_to_stop(&self) -> String {
+    pub(crate) fn how_to_stop(&self) -> String {
         let file = self.file.to_string_lossy();
         let file = file.strip_suffix(".off").unwrap_or(&file);
         format!(
@@ -67,14 +68,14 @@ impl KnownPipeline {
         )
     }
 
-    pub(crate) fn has_durable(&self, stream: &str, durable: &str) -> bool {
+    pub fn has_durable(&self, stream: &str, durable: &str) -> bool {
         let consumer = &self.settings().consumer;
         consumer.stream == stream && consumer.has_durable(durable)
     }
 }
 
 impl KnownPipelines {
-    pub(crate) fn of_file(file: &Path, loaded: Loaded) -> Self {
+    pub fn of_file(file: &Path, loaded: Loaded) -> Self {
         Self {
             list: vec![KnownPipeline {
                 name: None,
@@ -87,7 +88,7 @@ impl KnownPipelines {
 
     /// Loads the valid pipelines of a directory. Stopped pipelines are included, because a pipeline
     /// that locks its output must be stopped for a redrive.
-    pub(crate) fn of_directory(path: &Path) -> Result<Self, ConfigError> {
+    pub fn of_directory(path: &Path) -> Result<Self, ConfigError> {
         Self::read_directory(path, &Environment::of_process())
     }
 
@@ -152,7 +153,7 @@ impl KnownPipelines {
     }
 
     /// The settings to connect with; `None` without a pipeline.
-    pub(crate) fn server(&self) -> Result<Option<Settings>, DlqError> {
+    pub fn server(&self) -> Result<Option<Settings>, DlqError> {
         let Some(first) = self.list.first() else {
             return Ok(None);
         };
@@ -176,7 +177,7 @@ impl KnownPipelines {
     }
 
     /// Gives every pipeline the connection that was made from [`server`](Self::server).
-    pub(crate) fn set_connection(&mut self, connection: &ConnectionSettings) {
+    pub fn set_connection(&mut self, connection: &ConnectionSettings) {
         if let (None, Some(first)) = (&self.connected, self.list.first()) {
             self.connected = Some(Box::new(ConnectedServer {
                 as_configured: first.settings().clone(),
@@ -189,7 +190,7 @@ impl KnownPipelines {
     }
 
     /// Reads the configuration again, so that the operator can correct it and see the effect.
-    pub(crate) fn reload(&self) -> Result<Self, DlqError> {
+    pub fn reload(&self) -> Result<Self, DlqError> {
         let reloaded = match (&self.directory, self.list.first()) {
             (Some(directory), _) => Self::of_directory(directory),
             (None, Some(KnownPipeline { file, loaded, .. })) => {
@@ -210,22 +211,19 @@ impl KnownPipelines {
     }
 
     /// Replaces the settings of each pipeline, for instance by those of one partition.
-    pub(crate) fn narrow<E>(
-        &mut self,
-        narrow: impl Fn(Settings) -> Result<Settings, E>,
-    ) -> Result<(), E> {
+    pub fn narrow<E>(&mut self, narrow: impl Fn(Settings) -> Result<Settings, E>) -> Result<(), E> {
         for pipeline in &mut self.list {
             pipeline.loaded.settings = narrow(pipeline.settings().clone())?;
         }
         Ok(())
     }
 
-    pub(crate) fn all(&self) -> &[KnownPipeline] {
+    pub fn all(&self) -> &[KnownPipeline] {
         &self.list
     }
 
     /// The pipeline, if the configuration is a single file.
-    pub(crate) fn single(&self) -> Option<&KnownPipeline> {
+    pub fn single(&self) -> Option<&KnownPipeline> {
         if self.directory.is_some() {
             return None;
         }
@@ -233,26 +231,23 @@ impl KnownPipelines {
     }
 
     /// Whether this is a directory of `jetsink init --stream '*'` or `--table '*'`.
-    pub(crate) fn is_generated(&self) -> bool {
+    pub fn is_generated(&self) -> bool {
         self.directory.as_deref().is_some_and(is_generated)
     }
 
     /// Whether the operator has given neither a file nor a directory.
-    pub(crate) const fn is_absent(&self) -> bool {
+    pub const fn is_absent(&self) -> bool {
         self.list.is_empty() && self.directory.is_none()
     }
 
     /// The pipeline that has this durable.
-    pub(crate) fn of_durable(&self, stream: &str, durable: &str) -> Option<&KnownPipeline> {
+    pub fn of_durable(&self, stream: &str, durable: &str) -> Option<&KnownPipeline> {
         let mut pipelines = self.list.iter();
         pipelines.find(|pipeline| pipeline.has_durable(stream, durable))
     }
 
     /// The pipeline that has made a dead letter, with its index in [`all`](Self::all).
-    pub(crate) fn of_letter(
-        &self,
-        letter: &Summary,
-    ) -> Result<(usize, &KnownPipeline), KeepReason> {
+    pub fn of_letter(&self, letter: &Summary) -> Result<(usize, &KnownPipeline), KeepReason> {
         if let Some(pipeline) = self.single() {
             return require_same_durable(letter, pipeline.settings()).map(|()| (0, pipeline));
         }

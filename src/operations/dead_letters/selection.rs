@@ -6,24 +6,25 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_base::subject::SubjectPattern;
+use jetsink_dead_letter::{Recovered, Summary};
+use jetsink_message::envelope::{Envelope, Headers, SourceNames};
+use jetsink_message::expression::Expression;
+use jetsink_message::record::Record;
+
 use super::DlqError;
 use super::cause::{cause, without_times};
 use super::previewed::PreviewedLetters;
 use super::session::DlqSession;
-use crate::base::clock::Timestamp;
-use crate::base::subject::SubjectPattern;
-use crate::dead_letter::{Recovered, Summary};
-use crate::message::envelope::{Envelope, Headers, SourceNames};
-use crate::message::expression::Expression;
-use crate::message::record::Record;
-use crate::operations::message::OperationMessage;
+use crate::message::OperationMessage;
 
 /// How far the clock of a daemon may be ahead of the clocks of the servers.
 const MAX_CLOCK_SKEW: Duration = Duration::from_secs(300);
 
 /// The dead letters that an operation changes or exports.
 #[derive(Clone, Debug)]
-pub(crate) enum ChosenLetters {
+pub enum ChosenLetters {
     /// The letters at these sequences. A sequence without a dead letter is an error.
     Sequences(BTreeSet<u64>),
     Selected(Box<LetterSelection>),
@@ -33,41 +34,41 @@ pub(crate) enum ChosenLetters {
 
 /// A filter for dead letters. Every field that is set must match; of a list, one value must.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct LetterSelection {
+pub struct LetterSelection {
     /// Stage at which the message was rejected
-    pub(crate) stage: Vec<String>,
+    pub stage: Vec<String>,
     /// Reason code, or error type of dead letters without a reason.
-    pub(crate) reason: Vec<String>,
+    pub reason: Vec<String>,
     /// Subject of the original; wildcards * and > as in NATS.
-    pub(crate) subject: Vec<SubjectPattern>,
+    pub subject: Vec<SubjectPattern>,
     /// Subject of the original, in which * and > are ordinary characters.
-    pub(crate) exact_subject: Option<String>,
+    pub exact_subject: Option<String>,
     /// Stream of the original.
-    pub(crate) from_stream: Vec<String>,
+    pub from_stream: Vec<String>,
     /// Durable that delivered the original.
-    pub(crate) consumer: Vec<String>,
+    pub consumer: Vec<String>,
     /// Sequence of the dead letter.
-    pub(crate) sequence: Option<RangeInclusive<u64>>,
+    pub sequence: Option<RangeInclusive<u64>>,
     /// Sequence of the original in its stream.
-    pub(crate) original_sequence: Option<RangeInclusive<u64>>,
+    pub original_sequence: Option<RangeInclusive<u64>>,
     /// Rejected at this time or later.
-    pub(crate) since: Option<Timestamp>,
+    pub since: Option<Timestamp>,
     /// Rejected before this time.
-    pub(crate) until: Option<Timestamp>,
+    pub until: Option<Timestamp>,
     /// Name and value of a header of the original. The name is case-insensitive.
-    pub(crate) header: Vec<(String, String)>,
+    pub header: Vec<(String, String)>,
     /// Idempotency key.
-    pub(crate) key: Vec<String>,
+    pub key: Vec<String>,
     /// Text in the error, in any letter case.
-    pub(crate) error: Vec<String>,
+    pub error: Vec<String>,
     /// The whole [`cause`].
-    pub(crate) cause: Vec<String>,
+    pub cause: Vec<String>,
     /// Text in the body of the original.
-    pub(crate) body: Vec<String>,
+    pub body: Vec<String>,
     /// Whether `body` matches in any letter case.
-    pub(crate) body_ignores_case: bool,
+    pub body_ignores_case: bool,
     /// An expression over the original.
-    pub(crate) condition: Option<Expression>,
+    pub condition: Option<Expression>,
 }
 
 /// Whether the original of a dead letter matches. Only `Yes` selects the letter.
@@ -83,13 +84,13 @@ pub(super) enum OriginalMatch {
 
 impl LetterSelection {
     /// Whether no field is set.
-    pub(crate) fn is_everything(&self) -> bool {
+    pub fn is_everything(&self) -> bool {
         *self == Self::default()
     }
 
     /// The first and the last sequence of the dead-letter stream to read. Messages that are stored
     /// later are not read.
-    pub(crate) async fn range(&self, session: &mut DlqSession) -> Result<(u64, u64), DlqError> {
+    pub async fn range(&self, session: &mut DlqSession) -> Result<(u64, u64), DlqError> {
         let (first, last) = self.sequence.clone().unwrap_or(0..=u64::MAX).into_inner();
         let first = first.max(session.state.first).max(1);
         let last = last.min(session.state.last);
@@ -111,7 +112,7 @@ impl LetterSelection {
 
     /// Whether the letter matches the filters that need only its summary. `stored_at` is used if
     /// the letter does not say when its message was rejected.
-    pub(crate) fn matches(&self, summary: &Summary, stored_at: Timestamp) -> bool {
+    pub fn matches(&self, summary: &Summary, stored_at: Timestamp) -> bool {
         let one_of = |wanted: &[String], value: Option<&String>| {
             wanted.is_empty() || value.is_some_and(|value| wanted.contains(value))
         };
@@ -244,7 +245,7 @@ fn envelope(original: &Recovered) -> Envelope {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::operations::arguments::parse_header;
+    use crate::arguments::parse_header;
 
     fn summary() -> Summary {
         Summary {

@@ -2,26 +2,25 @@
 //! configured pipelines, and the receiver of its reports.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, io};
 
+use jetsink_nats::{
+    Answer, Connection, NatsError, Refused, Requests, StreamPages, StreamState, Ticket,
+    find_capturing_stream,
+};
+use jetsink_stages::encryption::Decryptor;
 use tokio_util::sync::CancellationToken;
 
 use super::DlqError;
 use super::pipelines::KnownPipelines;
-use crate::nats::{
-    Answer, Connection, NatsError, Refused, Requests, StreamPages, StreamState, Ticket,
-    find_capturing_stream,
-};
-use crate::operations::progress::ProgressReporter;
-use crate::stages::encryption::Decryptor;
+use crate::progress::ProgressReporter;
 
 const DEFAULT_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Receives what an operation on dead letters reports besides its progress.
-pub(crate) trait Reporter: ProgressReporter {
+pub trait Reporter: ProgressReporter {
     fn note_letter(&self, note: &LetterNote) {
         self.note(&note.to_string());
     }
@@ -33,11 +32,11 @@ pub(crate) trait Reporter: ProgressReporter {
 /// A remark about the result for one dead letter. The text can contain whatever a publisher has
 /// sent.
 #[derive(Clone, Debug)]
-pub(crate) struct LetterNote {
-    pub(crate) sequence: u64,
-    pub(crate) text: String,
+pub struct LetterNote {
+    pub sequence: u64,
+    pub text: String,
     /// The sequence of the new dead letter, if the message was rejected again.
-    pub(crate) successor: Option<u64>,
+    pub successor: Option<u64>,
 }
 
 impl fmt::Display for LetterNote {
@@ -51,23 +50,23 @@ impl fmt::Display for LetterNote {
 }
 
 /// An open dead-letter stream, with everything that an operation on it needs.
-pub(crate) struct DlqSession {
-    pub(crate) connection: Connection,
+pub struct DlqSession {
+    pub connection: Connection,
     /// Reads the messages of the stream.
-    pub(crate) pages: StreamPages,
+    pub pages: StreamPages,
     /// The state of the stream when it was last read, usually at the start.
-    pub(crate) state: StreamState,
-    pub(crate) pipelines: KnownPipelines,
-    pub(crate) request_timeout: Duration,
-    pub(crate) reporter: Arc<dyn Reporter>,
+    pub state: StreamState,
+    pub pipelines: KnownPipelines,
+    pub request_timeout: Duration,
+    pub reporter: Arc<dyn Reporter>,
     /// The keys that open encrypted bodies.
-    pub(crate) decryptor: Arc<Decryptor>,
+    pub decryptor: Arc<Decryptor>,
     /// Ends the work before the next dead letter. What is in flight is still completed.
-    pub(crate) stop: CancellationToken,
+    pub stop: CancellationToken,
 }
 
 /// The streams that capture the dead letters of the pipelines. There is at least one.
-pub(crate) async fn find_streams(
+pub async fn find_streams(
     connection: &Connection,
     pipelines: &KnownPipelines,
 ) -> Result<Vec<String>, DlqError> {
@@ -102,7 +101,7 @@ pub(crate) async fn find_streams(
 }
 
 /// The one stream that captures the dead letters of the pipelines.
-pub(crate) async fn find_stream(
+pub async fn find_stream(
     connection: &Connection,
     pipelines: &KnownPipelines,
 ) -> Result<String, DlqError> {
@@ -117,7 +116,7 @@ pub(crate) async fn find_stream(
 
 impl DlqSession {
     /// Reads the state of the stream.
-    pub(crate) async fn open(
+    pub async fn open(
         connection: Connection,
         stream: &str,
         reporter: Arc<dyn Reporter>,
@@ -137,7 +136,7 @@ impl DlqSession {
     }
 
     /// Refuses streams that do not allow deletions.
-    pub(crate) fn require_deletable(&self) -> Result<(), DlqError> {
+    pub fn require_deletable(&self) -> Result<(), DlqError> {
         if self.state.keeps_all {
             return Err(DlqError::refused(format!(
                 "stream {} allows no deletion (deny_delete, or sealed); export its letters, and import them into \
@@ -150,7 +149,7 @@ impl DlqSession {
 
     /// Awaits the responses to all sent requests. Returns those that arrived, by their tickets, and
     /// an error if the wait failed or a permission was denied.
-    pub(in crate::operations) async fn responses(
+    pub(crate) async fn responses(
         &self,
         requests: &mut Requests,
     ) -> (BTreeMap<Ticket, Answer>, Result<(), NatsError>) {
@@ -179,10 +178,7 @@ impl DlqSession {
 
     /// Whether a lost connection has `ended` a wait for responses, and the same stream can be reached
     /// again. The open requests can then be repeated.
-    pub(in crate::operations) async fn has_reconnected(
-        &self,
-        ended: &Result<(), NatsError>,
-    ) -> bool {
+    pub(crate) async fn has_reconnected(&self, ended: &Result<(), NatsError>) -> bool {
         if !matches!(ended, Err(NatsError::Connect(_))) {
             return false;
         }
@@ -192,7 +188,7 @@ impl DlqSession {
     }
 
     /// Reports what has become of one dead letter.
-    pub(in crate::operations) fn note(&self, sequence: u64, text: String) {
+    pub(crate) fn note(&self, sequence: u64, text: String) {
         self.reporter.note_letter(&LetterNote {
             sequence,
             text,
@@ -200,7 +196,7 @@ impl DlqSession {
         });
     }
 
-    pub(crate) fn say_all(&self, lines: &[String]) {
+    pub fn say_all(&self, lines: &[String]) {
         for line in lines {
             self.reporter.say(line);
         }

@@ -1,5 +1,7 @@
 //! `jetsink dlq stats`: counts dead letters by reason, cause, stage, durable and subject.
 
+use jetsink_base::clock::Timestamp;
+
 use super::DlqError;
 use super::cause::cause;
 use super::frequent::FrequentValues;
@@ -7,29 +9,28 @@ use super::letter::Letter;
 use super::reader::{LetterReader, ReadTally};
 use super::selection::LetterSelection;
 use super::session::DlqSession;
-use crate::base::clock::Timestamp;
 
 /// The counts of the selected dead letters.
 #[derive(Debug, Default)]
-pub(crate) struct Stats {
-    pub(crate) letters: u64,
-    pub(crate) body_bytes: u64,
-    pub(crate) oldest: Option<Timestamp>,
-    pub(crate) newest: Option<Timestamp>,
-    pub(crate) reasons: FrequentValues,
+pub struct Stats {
+    pub letters: u64,
+    pub body_bytes: u64,
+    pub oldest: Option<Timestamp>,
+    pub newest: Option<Timestamp>,
+    pub reasons: FrequentValues,
     /// By the error text without its variable parts.
-    pub(crate) causes: FrequentValues,
-    pub(crate) stages: FrequentValues,
+    pub causes: FrequentValues,
+    pub stages: FrequentValues,
     /// By `stream > durable`.
-    pub(crate) origins: FrequentValues,
-    pub(crate) subjects: FrequentValues,
+    pub origins: FrequentValues,
+    pub subjects: FrequentValues,
     /// For each dead-letter stream, the numbers of messages that were read and skipped.
-    pub(crate) tallies: Vec<ReadTally>,
+    pub tallies: Vec<ReadTally>,
 }
 
 impl Stats {
     /// Adds the dead letters of one stream. Returns the tally of that stream.
-    pub(crate) async fn count(
+    pub async fn count(
         &mut self,
         session: &mut DlqSession,
         selection: &LetterSelection,

@@ -5,13 +5,13 @@
 
 use std::borrow::Cow;
 
-use crate::base::json;
-use crate::base::reason::ReasonCode;
-use crate::disposition::Refusal;
-use crate::message::envelope::Body;
-use crate::message::expression::{Failure, RowExpression};
-use crate::message::record::payload::PayloadWriter;
-use crate::message::record::{FieldPath, JsonBody, PayloadMode, Record};
+use jetsink_base::json;
+use jetsink_base::reason::ReasonCode;
+use jetsink_disposition::Refusal;
+use jetsink_message::envelope::Body;
+use jetsink_message::expression::{Failure, RowExpression};
+use jetsink_message::record::payload::PayloadWriter;
+use jetsink_message::record::{FieldPath, JsonBody, PayloadMode, Record};
 
 /// The columns of a file for which none are chosen.
 const DEFAULT_COLUMNS: [&str; 7] = [
@@ -193,9 +193,10 @@ fn write_field(text: &str, needs_escape: bool, out: &mut Vec<u8>) {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_message::envelope::builder::envelope;
+
     use super::*;
-    use crate::operations::arguments::ColumnFlag;
-    use crate::testing::builders::envelope;
+    use crate::arguments::ColumnFlag;
 
     fn encoder(columns: &[&str]) -> CsvEncoder {
         let columns = columns.iter().map(|text| ColumnFlag::parse(text).unwrap());

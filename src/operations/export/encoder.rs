@@ -3,19 +3,20 @@
 use std::fs::File;
 use std::io::{self, IsTerminal as _};
 
+use jetsink_base::text::{json_for_terminal, lines_for_terminal};
+use jetsink_base::value::ColumnOptions;
+use jetsink_disposition::Refusal;
+use jetsink_message::record::{Record, RecordContent, RecordEncoder};
+use jetsink_sinks_contract::TableOutline;
+
 use super::ExportError;
 use super::compression::TextFile;
 use super::csv::CsvEncoder;
 use super::layout::{ExportFormat, ExportLayout};
 use super::report::ExportCounts;
-use crate::base::text::{json_for_terminal, lines_for_terminal};
-use crate::base::value::ColumnOptions;
-use crate::disposition::Refusal;
-use crate::message::record::{Record, RecordContent, RecordEncoder};
-use crate::operations::arguments::ColumnFlag;
-#[cfg(feature = "object_store")]
-use crate::sinks::ParquetFile;
-use crate::sinks::TableOutline;
+use crate::arguments::ColumnFlag;
+#[cfg(feature = "parquet")]
+use jetsink_sinks_parquet::file::ParquetFile;
 
 /// Lines are written once they have this size. A transform can make a batch much larger.
 const BUFFER_BYTES: usize = 256 << 10;
@@ -23,7 +24,7 @@ const BUFFER_BYTES: usize = 256 << 10;
 /// An open output.
 pub(super) enum ExportEncoder {
     Text(Box<LineOutput>),
-    #[cfg(feature = "object_store")]
+    #[cfg(feature = "parquet")]
     Parquet(Box<ParquetFile<File>>),
 }
 
@@ -81,13 +82,13 @@ impl ExportEncoder {
                 encoder.write_header(&mut buffer);
                 LineFormat::Csv(encoder)
             }
-            #[cfg(feature = "object_store")]
+            #[cfg(feature = "parquet")]
             ExportFormat::Parquet => {
                 let table = chosen_table(layout.columns, table)?;
                 let parquet = ParquetFile::new(file, table.as_ref())?;
                 return Ok(Self::Parquet(Box::new(parquet)));
             }
-            #[cfg(not(feature = "object_store"))]
+            #[cfg(not(feature = "parquet"))]
             ExportFormat::Parquet => return Err(ExportError::NoParquet),
         };
         Ok(Self::Text(Box::new(LineOutput {
@@ -103,7 +104,7 @@ impl ExportEncoder {
     pub(super) fn write(&mut self, record: &Record) -> Result<Result<(), Refusal>, ExportError> {
         match self {
             Self::Text(lines) => Ok(lines.write(record)?),
-            #[cfg(feature = "object_store")]
+            #[cfg(feature = "parquet")]
             Self::Parquet(parquet) => Ok(parquet.write(record)?),
         }
     }
@@ -112,7 +113,7 @@ impl ExportEncoder {
     pub(super) fn flush(&mut self) -> io::Result<()> {
         match self {
             Self::Text(lines) => lines.flush(),
-            #[cfg(feature = "object_store")]
+            #[cfg(feature = "parquet")]
             Self::Parquet(_) => Ok(()),
         }
     }
@@ -128,7 +129,7 @@ impl ExportEncoder {
                 }
                 Ok(lines.file.finish()?)
             }
-            #[cfg(feature = "object_store")]
+            #[cfg(feature = "parquet")]
             Self::Parquet(parquet) => Ok(parquet.finish()?),
         }
     }

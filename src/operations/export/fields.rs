@@ -5,19 +5,20 @@
 
 use std::ops::RangeInclusive;
 
+use jetsink_base::value::ColumnOptions;
+use jetsink_message::proposal::names::snake_case;
+use jetsink_message::record::{FieldPath, Record};
+use jetsink_nats::Batch;
+use jetsink_sinks_contract::TableOutline;
+use jetsink_stages::watch::unmapped::UnmappedFields;
+
 use super::latest::LatestSequences;
 use super::reader::{BatchReceiver, ExportReader};
 use super::stages::MessageStages;
 use super::{ExportError, ExportFormat, ExportRequest, last, length};
-use crate::base::value::ColumnOptions;
-use crate::message::proposal::names::snake_case;
-use crate::message::record::{FieldPath, Record};
-use crate::nats::Batch;
-use crate::operations::arguments::ColumnFlag;
-use crate::operations::progress::ProgressReporter;
-use crate::operations::setup::columns::{DEFAULT_SAMPLE_SIZE, ExportProposal};
-use crate::sinks::TableOutline;
-use crate::stages::watch::unmapped::UnmappedFields;
+use crate::arguments::ColumnFlag;
+use crate::progress::ProgressReporter;
+use crate::setup::columns::{DEFAULT_SAMPLE_SIZE, ExportProposal};
 
 /// The columns before the fields in a CSV file.
 const CSV_COLUMNS: [&str; 3] = ["stream_sequence", "timestamp", "subject"];
@@ -72,9 +73,9 @@ pub(super) fn override_columns(table: &mut TableOutline, flags: Vec<ColumnFlag>)
 }
 
 fn fixed_columns(format: ExportFormat) -> TableOutline {
-    #[cfg(feature = "object_store")]
+    #[cfg(feature = "parquet")]
     if format == ExportFormat::Parquet {
-        return TableOutline::of_parquet();
+        return jetsink_sinks_parquet::builtin_outline();
     }
     let mut table = TableOutline::default();
     if format == ExportFormat::Csv {

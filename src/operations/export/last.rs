@@ -5,13 +5,13 @@
 
 use std::ops::RangeInclusive;
 
+use jetsink_nats::Batch;
 use roaring::RoaringTreemap;
 
 use super::ExportError;
 use super::latest::LatestSequences;
 use super::reader::{BatchReceiver, ExportReader};
 use super::stages::MessageStages;
-use crate::nats::Batch;
 
 /// Each step back reads this many times more sequences than the previous step.
 const WIDENING_FACTOR: u64 = 4;

@@ -4,11 +4,11 @@
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
 
+use jetsink_nats::{Batch, StreamMessage};
 use roaring::RoaringTreemap;
 
 use super::ExportError;
 use super::reader::BatchReceiver;
-use crate::nats::{Batch, StreamMessage};
 
 /// Bounds the memory, at about 100 bytes for each subject.
 pub(super) const MAX_SUBJECTS: usize = 5_000_000;

@@ -2,28 +2,29 @@
 
 use std::path::Path;
 
-use crate::message::record::{PayloadMode, RecordContent};
-use crate::operations::arguments::ColumnFlag;
+use jetsink_message::record::{PayloadMode, RecordContent};
+
+use crate::arguments::ColumnFlag;
 
 /// How the messages are written.
 #[derive(Debug)]
-pub(crate) struct ExportLayout {
-    pub(crate) format: ExportFormat,
+pub struct ExportLayout {
+    pub format: ExportFormat,
     /// Not for Parquet, which compresses its pages.
-    pub(crate) compression: ExportCompression,
+    pub compression: ExportCompression,
     /// For NDJSON.
-    pub(crate) record: RecordContent,
+    pub record: RecordContent,
     /// For NDJSON.
-    pub(crate) payload_mode: PayloadMode,
+    pub payload_mode: PayloadMode,
     /// For CSV and Parquet. They replace the columns of the configuration, or single proposed
     /// columns.
-    pub(crate) columns: Vec<ColumnFlag>,
+    pub columns: Vec<ColumnFlag>,
     /// For CSV and Parquet: each field of the messages gets a column, instead of those.
-    pub(crate) proposes_columns: bool,
+    pub proposes_columns: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ExportFormat {
+pub enum ExportFormat {
     Ndjson,
     Csv,
     Parquet,
@@ -32,16 +33,16 @@ pub(crate) enum ExportFormat {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ExportCompression {
+pub enum ExportCompression {
     None,
     Gzip,
     Zstd,
 }
 
 impl ExportFormat {
-    pub(crate) const ALL: &'static [Self] = &[Self::Ndjson, Self::Csv, Self::Parquet, Self::Text];
+    pub const ALL: &'static [Self] = &[Self::Ndjson, Self::Csv, Self::Parquet, Self::Text];
 
-    pub(crate) const fn as_str(self) -> &'static str {
+    pub const fn as_str(self) -> &'static str {
         match self {
             Self::Ndjson => "ndjson",
             Self::Csv => "csv",
@@ -51,7 +52,7 @@ impl ExportFormat {
     }
 
     /// The format that the name of a file stands for. `orders.gz` is NDJSON.
-    pub(crate) fn of_file(path: &Path) -> Option<Self> {
+    pub fn of_file(path: &Path) -> Option<Self> {
         let extension = match ExportCompression::of_file(path) {
             ExportCompression::None => extension(path)?,
             ExportCompression::Gzip | ExportCompression::Zstd => {
@@ -70,7 +71,7 @@ impl ExportFormat {
 
 impl ExportCompression {
     /// The compression that the name of a file stands for.
-    pub(crate) fn of_file(path: &Path) -> Self {
+    pub fn of_file(path: &Path) -> Self {
         match extension(path).as_deref() {
             Some("gz" | "gzip") => Self::Gzip,
             Some("zst" | "zstd") => Self::Zstd,

@@ -30,48 +30,48 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::subject::SubjectPattern;
+use jetsink_config::Settings;
+use jetsink_nats::{Connection, NatsError, Removed, StreamScanner};
+use jetsink_pipeline::changes::check_export;
+use jetsink_sinks_contract::TableOutline;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use self::encoder::ExportEncoder;
 use self::fields::NewFieldWatch;
 use self::latest::LatestSequences;
-pub(crate) use self::layout::{ExportCompression, ExportFormat, ExportLayout};
-pub(crate) use self::range::ExportRange;
+pub use self::layout::{ExportCompression, ExportFormat, ExportLayout};
+pub use self::range::ExportRange;
 use self::reader::ExportReader;
-pub(crate) use self::report::ExportReport;
+pub use self::report::ExportReport;
 use self::stages::MessageStages;
 use self::subjects::ExportSubjects;
-pub(crate) use self::target::ExportTarget;
+pub use self::target::ExportTarget;
 use self::writer::ExportWriter;
 use super::progress::ProgressReporter;
 use super::setup::columns::UnsuitableConfiguration;
-use crate::base::subject::SubjectPattern;
-use crate::config::Settings;
-use crate::nats::{Connection, NatsError, Removed, StreamScanner};
-use crate::pipeline::changes::check_export;
-#[cfg(feature = "object_store")]
-use crate::sinks::ParquetFileError;
-use crate::sinks::TableOutline;
-use crate::stages::GateError;
+#[cfg(feature = "parquet")]
+use jetsink_sinks_parquet::file::ParquetFileError;
+use jetsink_stages::GateError;
 
 /// How long the reader of a pipe has for the last lines, after a signal has ended `--follow`.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What to export, and in which form.
-pub(crate) struct ExportRequest<'a> {
-    pub(crate) stream: &'a str,
+pub struct ExportRequest<'a> {
+    pub stream: &'a str,
     /// The pipeline whose filters and stages apply. Its sink is not opened.
-    pub(crate) pipeline: Option<&'a Settings>,
+    pub pipeline: Option<&'a Settings>,
     /// Empty for all subjects.
-    pub(crate) subjects: &'a [SubjectPattern],
-    pub(crate) range: ExportRange,
-    pub(crate) layout: ExportLayout,
+    pub subjects: &'a [SubjectPattern],
+    pub range: ExportRange,
+    pub layout: ExportLayout,
 }
 
 /// Why an export has not reached its end. No file is left behind.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ExportError {
+pub enum ExportError {
     #[error(transparent)]
     Nats(#[from] NatsError),
     #[error(transparent)]
@@ -91,10 +91,10 @@ pub(crate) enum ExportError {
          message; choose the columns by --column, or export NDJSON"
     )]
     RowsOfItems,
-    #[cfg(feature = "object_store")]
+    #[cfg(feature = "parquet")]
     #[error(transparent)]
     ParquetColumns(ParquetFileError),
-    #[cfg(not(feature = "object_store"))]
+    #[cfg(not(feature = "parquet"))]
     #[error("this build of jetsink cannot write Parquet; it needs the feature object_store")]
     NoParquet,
     #[error("the export was interrupted")]
@@ -108,7 +108,7 @@ pub(crate) enum ExportError {
     OutputClosed,
 }
 
-#[cfg(feature = "object_store")]
+#[cfg(feature = "parquet")]
 impl From<ParquetFileError> for ExportError {
     fn from(error: ParquetFileError) -> Self {
         let ParquetFileError::Write(cause) = error else {
@@ -122,7 +122,7 @@ impl From<ParquetFileError> for ExportError {
 
 /// Exports the requested messages to `target`, and reports each rejected message to `progress`.
 /// Nothing is acknowledged, and no consumer remains on the server.
-pub(crate) async fn export(
+pub async fn export(
     connection: &Connection,
     request: ExportRequest<'_>,
     target: ExportTarget,

@@ -2,29 +2,29 @@
 
 use std::ops::RangeInclusive;
 
-use crate::base::clock::Timestamp;
-use crate::jetstream::api::StreamState;
-use crate::nats::{NatsError, StreamPages};
+use jetsink_base::clock::Timestamp;
+use jetsink_jetstream::api::StreamState;
+use jetsink_nats::{NatsError, StreamPages};
 
 /// A part of a stream. A message must meet all conditions.
 #[derive(Clone, Debug)]
-pub(crate) struct ExportRange {
-    pub(crate) sequences: RangeInclusive<u64>,
+pub struct ExportRange {
+    pub sequences: RangeInclusive<u64>,
     /// Stored at this time or later.
-    pub(crate) since: Option<Timestamp>,
+    pub since: Option<Timestamp>,
     /// Stored before this time.
-    pub(crate) until: Option<Timestamp>,
+    pub until: Option<Timestamp>,
     /// Only the last message of each subject, unless that is a delete.
-    pub(crate) last_per_subject: bool,
+    pub last_per_subject: bool,
     /// Only this many messages from the end, counting those that pass the stages.
-    pub(crate) last: Option<u64>,
+    pub last: Option<u64>,
     /// Whether the export continues with new messages as they arrive (`--follow`).
-    pub(crate) follows: bool,
+    pub follows: bool,
 }
 
 impl ExportRange {
     /// Whether a sequence or a time ends the range.
-    pub(crate) const fn has_end(&self) -> bool {
+    pub const fn has_end(&self) -> bool {
         self.until.is_some() || *self.sequences.end() < u64::MAX
     }
 

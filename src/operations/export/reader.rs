@@ -6,13 +6,13 @@
 
 use std::ops::RangeInclusive;
 
+use jetsink_message::envelope::SourceNames;
+use jetsink_nats::{Batch, Removed, Scan, StreamFollower, StreamScanner};
 use tokio_util::sync::CancellationToken;
 
 use super::ExportError;
 use super::latest::{LatestSequences, MAX_SUBJECTS};
-use crate::message::envelope::SourceNames;
-use crate::nats::{Batch, Removed, Scan, StreamFollower, StreamScanner};
-use crate::operations::progress::ProgressReporter;
+use crate::progress::ProgressReporter;
 
 /// Takes the batches of a read.
 pub(super) trait BatchReceiver: Send {

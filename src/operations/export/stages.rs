@@ -4,20 +4,19 @@
 
 use std::sync::Arc;
 
+use jetsink_base::reason::ReasonCode;
+use jetsink_config::Settings;
+use jetsink_disposition::Refusal;
+use jetsink_jetstream::api::StreamConfig;
+use jetsink_message::envelope::SourceNames;
+use jetsink_message::record::Record;
+use jetsink_nats::{HeadersOnly, StreamMessage};
+use jetsink_stages::GateError;
+use jetsink_stages::transform::ReplicaEvents;
+use jetsink_stages::watch::MatchKind;
+
 use super::subjects::ExportSubjects;
-use crate::base::reason::ReasonCode;
-use crate::config::Settings;
-use crate::disposition::Refusal;
-use crate::jetstream::api::StreamConfig;
-use crate::message::envelope::SourceNames;
-use crate::message::record::Record;
-use crate::nats::{HeadersOnly, StreamMessage};
-use crate::operations::preview::{
-    PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck, omit_body,
-};
-use crate::stages::GateError;
-use crate::stages::transform::ReplicaEvents;
-use crate::stages::watch::MatchKind;
+use crate::preview::{PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck, omit_body};
 
 /// The filters, and the stages of the configuration if there is one.
 pub(super) struct MessageStages {

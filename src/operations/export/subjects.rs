@@ -1,7 +1,7 @@
 //! Which subjects an export selects.
 
-use crate::base::subject::{SubjectPattern, partition_of, without_partition};
-use crate::config::Settings;
+use jetsink_base::subject::{SubjectPattern, partition_of, without_partition};
+use jetsink_config::Settings;
 
 /// The filters of the pipeline and of the request. A subject must pass both lists, and an empty
 /// list passes every subject.

@@ -5,17 +5,17 @@ use std::io::ErrorKind;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
+use jetsink_base::input::expand_home;
 use tempfile::TempPath;
 
 use super::ExportError;
-use crate::base::input::expand_home;
 
 /// The mode of a new file, before the umask. Headers can have credentials, so others get no access.
 const NEW_FILE_MODE: u32 = 0o660;
 
 /// The destination of an export.
 #[derive(Debug)]
-pub(crate) enum ExportTarget {
+pub enum ExportTarget {
     /// A pipe, a device, or a file that the caller has opened. What is written stays written.
     Open(File),
     NewFile(PathBuf),
@@ -34,7 +34,7 @@ pub(super) struct PartialFile {
 impl ExportTarget {
     /// Inspects `path` and returns its kind of target. An existing file is an error unless
     /// `may_replace` is set. A named pipe or a device is opened at once, which can block.
-    pub(crate) fn at(path: &Path, may_replace: bool) -> Result<Self, ExportError> {
+    pub fn at(path: &Path, may_replace: bool) -> Result<Self, ExportError> {
         let path = expand_home(path).into_owned();
         let cannot_create = |error| ExportError::Create(path.clone(), error);
         match fs::metadata(&path) {

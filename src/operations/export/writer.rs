@@ -5,6 +5,8 @@
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
+use jetsink_disposition::Refusal;
+use jetsink_nats::{Batch, StreamMessage};
 use tokio::sync::{mpsc, oneshot};
 
 use super::ExportError;
@@ -13,10 +15,7 @@ use super::fields::NewFieldWatch;
 use super::reader::BatchReceiver;
 use super::report::ExportCounts;
 use super::stages::{MessageStages, NotExported};
-use crate::disposition::Refusal;
-use crate::nats::Batch;
-use crate::nats::StreamMessage;
-use crate::operations::progress::ProgressReporter;
+use crate::progress::ProgressReporter;
 
 /// The queue holds all batches of one pull request, so the reader can send the next request at
 /// once.

@@ -1,27 +1,28 @@
 //! The preview that a person reads: the outcome of a message, with what the destination would get.
 
+use jetsink_base::secret::{names_credential, without_credentials};
+use jetsink_delivery::Rejection;
+use jetsink_message::envelope::{Envelope, Headers};
+use jetsink_sinks_contract::{SinkInput, TableRows};
+
 use super::{PreviewOutcome, Previewer, SinkCheck};
-use crate::base::secret::{names_credential, without_credentials};
-use crate::delivery::Rejection;
-use crate::message::envelope::{Envelope, Headers};
-use crate::sinks::{SinkInput, TableRows};
 
 /// A shorter value, such as `true`, also occurs in other places of a message.
 const MIN_CREDENTIAL_BYTES: usize = 6;
 
 /// The result of [`Previewer::show`].
-pub(crate) struct ShownPreview {
-    pub(crate) outcome: PreviewOutcome,
+pub struct ShownPreview {
+    pub outcome: PreviewOutcome,
     /// Empty unless the message would be stored.
-    pub(crate) input: SinkInput,
+    pub input: SinkInput,
     /// `None` unless the message would be stored in a table.
-    pub(crate) rows: Option<TableRows>,
+    pub rows: Option<TableRows>,
 }
 
 impl Previewer {
     /// Previews a message, and hides the credentials among its headers wherever the sink has put them.
     /// Must not be called within a runtime.
-    pub(crate) fn show(&self, envelope: Envelope) -> ShownPreview {
+    pub fn show(&self, envelope: Envelope) -> ShownPreview {
         let mut credentials = credentials_among(&envelope.headers);
         let mut shown = ShownPreview {
             outcome: self.preview(envelope, SinkCheck::DeclaredTypes).outcome,

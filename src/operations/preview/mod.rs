@@ -10,29 +10,29 @@
 //! | `newest` | finds the message for `run --dry-run` |
 
 mod input;
-pub(crate) mod newest;
+pub mod newest;
 #[cfg(test)]
 mod tests;
 
 use bytes::Bytes;
-
-use crate::config::Settings;
-use crate::delivery::{Effect, Gate as _, Rejection, Verdict};
-use crate::disposition::Refusal;
-use crate::message::envelope::{Body, Envelope, SharedMetadata};
-use crate::message::record::Record;
-use crate::sinks::{SinkTable, TableRows};
-use crate::stages::authenticity::Authenticity;
-use crate::stages::encryption::EncryptionSettings;
-use crate::stages::explain::for_subject;
-use crate::stages::policy::Policy;
-use crate::stages::watch::MatchReport;
-use crate::stages::watch::unmapped::FieldsWithoutColumn;
-use crate::stages::{Gate, GateError, GateSettings};
+use jetsink_config::Settings;
+use jetsink_delivery::{Effect, Gate as _, Rejection, Verdict};
+use jetsink_disposition::Refusal;
+use jetsink_message::envelope::{Body, Envelope, SharedMetadata};
+use jetsink_message::record::Record;
+use jetsink_sinks::SinkTable;
+use jetsink_sinks_contract::TableRows;
+use jetsink_stages::authenticity::Authenticity;
+use jetsink_stages::encryption::EncryptionSettings;
+use jetsink_stages::explain::for_subject;
+use jetsink_stages::policy::Policy;
+use jetsink_stages::watch::MatchReport;
+use jetsink_stages::watch::unmapped::FieldsWithoutColumn;
+use jetsink_stages::{Gate, GateError, GateSettings};
 
 /// The stages that a preview runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum PreviewStages {
+pub enum PreviewStages {
     All,
     /// Every signature is assumed to be valid, so no key for signatures is read.
     WithoutAuthenticity,
@@ -42,7 +42,7 @@ pub(crate) enum PreviewStages {
 
 /// The cryptographic keys that a preview may read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum PreviewKeys {
+pub enum PreviewKeys {
     All,
     /// Bodies are encrypted with dummy keys.
     ExceptEncryption,
@@ -53,7 +53,7 @@ pub(crate) enum PreviewKeys {
 
 /// How much of the sink's behaviour a preview predicts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum SinkCheck {
+pub enum SinkCheck {
     Nothing,
     /// Predicts the refusals that follow from the settings alone, whatever the destination
     /// contains.
@@ -64,7 +64,7 @@ pub(crate) enum SinkCheck {
 }
 
 /// The stages of a configuration, with their keys and schemas.
-pub(crate) struct Previewer {
+pub struct Previewer {
     /// All stages but encryption.
     gate: Gate,
     /// Encryption runs separately, so that a preview also has the unencrypted body.
@@ -76,7 +76,7 @@ pub(crate) struct Previewer {
 
 /// What would happen to one message.
 #[derive(Debug)]
-pub(crate) struct Preview {
+pub struct Preview {
     pub(crate) outcome: PreviewOutcome,
     /// The metadata, as far as it could be read.
     pub(crate) metadata: SharedMetadata,
@@ -86,7 +86,7 @@ pub(crate) struct Preview {
 
 /// Where the message would end.
 #[derive(Debug)]
-pub(crate) enum PreviewOutcome {
+pub enum PreviewOutcome {
     Stored(Box<PreviewedRecord>),
     /// The `keep` or `where` of a transform is false.
     Skipped,
@@ -98,17 +98,17 @@ pub(crate) enum PreviewOutcome {
 
 /// A message as the sink would get it.
 #[derive(Debug)]
-pub(crate) struct PreviewedRecord {
-    pub(crate) record: Record,
+pub struct PreviewedRecord {
+    pub record: Record,
     /// Only with [`SinkCheck::DeclaredTypes`], and if the sink has a table.
-    pub(crate) rows: Option<TableRows>,
+    pub rows: Option<TableRows>,
     /// The violation that a policy in mode `warn` reports.
     pub(crate) warning: Option<Box<Rejection>>,
 }
 
 impl Previewer {
     /// Reads the keys and schemas of all rules.
-    pub(crate) fn open(
+    pub fn open(
         settings: &Settings,
         stages: PreviewStages,
         keys: PreviewKeys,
@@ -118,7 +118,7 @@ impl Previewer {
 
     /// Opens a previewer for one subject. It reads only the keys and schemas of the rules for that
     /// subject, and never an encryption key.
-    pub(crate) fn for_subject(
+    pub fn for_subject(
         settings: &Settings,
         subject: &str,
         stages: PreviewStages,
@@ -162,7 +162,7 @@ impl Previewer {
     }
 
     /// Runs the stages on a message, and returns what the pipeline would do with it.
-    pub(crate) fn preview(&self, envelope: Envelope, sink_check: SinkCheck) -> Preview {
+    pub fn preview(&self, envelope: Envelope, sink_check: SinkCheck) -> Preview {
         let mut record = Record::new(envelope);
         let judgement = self.gate.check_record(&record);
         let metadata = judgement.metadata;

@@ -3,39 +3,39 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::timeout;
-
-use super::{PreviewOutcome, Previewer, SinkCheck, omit_body};
-use crate::base::subject::{partition_of, without_partition};
-use crate::config::Settings;
-use crate::message::envelope::{Envelope, SourceNames};
-use crate::nats::{
+use jetsink_base::subject::{partition_of, without_partition};
+use jetsink_config::Settings;
+use jetsink_message::envelope::{Envelope, SourceNames};
+use jetsink_nats::{
     Connection, FactsReader, HeadersOnly, NatsError, SearchOrder, StreamMessage, StreamPages,
     StreamScanner, StreamSearch, stream_configuration, unknown_stream,
 };
-use crate::pipeline::{Until, filters_in_effect};
+use jetsink_pipeline::{Until, filters_in_effect};
+use tokio::time::timeout;
+
+use super::{PreviewOutcome, Previewer, SinkCheck, omit_body};
 
 /// A condition that is never true would otherwise read the whole stream.
-pub(crate) const SEARCH_TIMEOUT: Duration = Duration::from_secs(30);
+pub const SEARCH_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The result of [`find`].
 #[derive(Default)]
-pub(crate) struct NewestMatch {
+pub struct NewestMatch {
     /// The message as the durable would deliver it.
-    pub(crate) message: Option<Envelope>,
+    pub message: Option<Envelope>,
     /// The partition of that message, if the stream has partitions.
-    pub(crate) partition: Option<u32>,
+    pub partition: Option<u32>,
     /// The subject filters that were used. None means all subjects.
-    pub(crate) filters: Vec<String>,
+    pub filters: Vec<String>,
     /// How many messages of those subjects the pipeline would skip.
-    pub(crate) skipped: u64,
+    pub skipped: u64,
     /// Whether the search has ended within [`SEARCH_TIMEOUT`].
-    pub(crate) is_complete: bool,
+    pub is_complete: bool,
 }
 
 /// Searches backwards from the end of the stream, or from that of a backfill. The position of the
 /// durable does not matter. A message that would be rejected is a match.
-pub(crate) async fn find(
+pub async fn find(
     connection: &Connection,
     settings: &Settings,
     previewer: &Previewer,

@@ -1,9 +1,10 @@
 use std::path::Path;
 
+use jetsink_base::reason::{ReasonCode, Stage};
+use jetsink_config::{self as config, Environment};
+use jetsink_message::envelope::builder::envelope;
+
 use super::*;
-use crate::base::reason::{ReasonCode, Stage};
-use crate::config::{self, Environment};
-use crate::testing::builders::envelope;
 
 const TABLE: &str = r#"
     sink.type = "sqlite"

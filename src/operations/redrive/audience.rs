@@ -6,20 +6,20 @@
 
 use std::collections::BTreeMap;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_base::text::{counted, on_one_line};
+use jetsink_dead_letter::Summary;
+use jetsink_jetstream::api::{ConsumerInfo, nanoseconds};
+use jetsink_jetstream::preflight::FetchResult;
+use jetsink_nats::FactsReader;
 use roaring::RoaringTreemap;
 
 use super::destinations::CopyRoute;
 use super::letter_index::{LetterIndex, identity};
-use crate::base::clock::Timestamp;
-use crate::base::text::{counted, on_one_line};
-use crate::dead_letter::Summary;
-use crate::jetstream::api::{ConsumerInfo, nanoseconds};
-use crate::jetstream::preflight::FetchResult;
-use crate::nats::FactsReader;
-use crate::operations::audit::DurableStart;
-use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::selection::ChosenLetters;
-use crate::operations::dead_letters::session::DlqSession;
+use crate::audit::DurableStart;
+use crate::dead_letters::DlqError;
+use crate::dead_letters::selection::ChosenLetters;
+use crate::dead_letters::session::DlqSession;
 
 /// The most streams whose consumers are listed.
 const MAX_STREAMS: usize = 4096;

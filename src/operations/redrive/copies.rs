@@ -6,11 +6,11 @@
 
 use std::collections::HashMap;
 
+use jetsink_message::envelope::Origin;
+use jetsink_nats::Confirmed;
 use sha2::{Digest as _, Sha256};
 
-use crate::message::envelope::Origin;
-use crate::nats::Confirmed;
-use crate::operations::message::OperationMessage;
+use crate::message::OperationMessage;
 
 /// The most copies to remember, which take about 50 MiB. Beyond that, only the stream detects
 /// duplicates.
@@ -82,9 +82,10 @@ impl PublishedCopies {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_base::clock::Timestamp;
+    use jetsink_message::envelope::Headers;
+
     use super::*;
-    use crate::base::clock::Timestamp;
-    use crate::message::envelope::Headers;
 
     fn id(sequence: u64, stored_at: i64, body: &'static str, names: &[&str]) -> OriginalId {
         let mut headers = Headers::new();

@@ -7,22 +7,22 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use jetsink_base::subject::{SubjectPattern, partition_of};
+use jetsink_base::text::on_one_line;
+use jetsink_dead_letter::Summary;
+use jetsink_jetstream::api::{ConsumerInfo, StreamConfig, StreamInfo, SubjectTransform};
+use jetsink_jetstream::preflight::{FetchResult, forgets, refuses};
+use jetsink_nats::{
+    ApiError, Confirmed, Connection, FactsReader, PublishTarget, Stored, StreamMessage,
+    StreamReader, WrongStream, stream_configuration,
+};
 use serde_json::Value;
 use tokio::time::Instant;
 
 use super::Safety;
 use super::message::{COUNT_HEADER, MESSAGE_ID, PublishOptions};
-use crate::base::subject::{SubjectPattern, partition_of};
-use crate::base::text::on_one_line;
-use crate::dead_letter::Summary;
-use crate::jetstream::api::{ConsumerInfo, StreamConfig, StreamInfo, SubjectTransform};
-use crate::jetstream::preflight::{FetchResult, forgets, refuses};
-use crate::nats::{
-    ApiError, Confirmed, Connection, FactsReader, PublishTarget, Stored, StreamMessage,
-    StreamReader, WrongStream, stream_configuration,
-};
-use crate::operations::dead_letters::KeepReason;
-use crate::operations::message::OperationMessage;
+use crate::dead_letters::KeepReason;
+use crate::message::OperationMessage;
 
 /// jetsink reads a stream and its consumers again after this time, since they can change.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(5);
@@ -33,7 +33,7 @@ const EXPECTED_NEWEST: &str = "Nats-Expected-Last-Subject-Sequence";
 
 /// Checks copies against the streams that they go to, and caches the state of those streams.
 #[derive(Debug)]
-pub(in crate::operations) struct DestinationStreams {
+pub(crate) struct DestinationStreams {
     connection: Connection,
     reader: FactsReader,
     streams: BTreeMap<String, StreamFacts>,
@@ -99,7 +99,7 @@ pub(super) fn keeps_current_values(config: &StreamConfig) -> bool {
 
 /// Why a PubAck does not prove that a message is kept.
 #[derive(Debug, thiserror::Error)]
-pub(in crate::operations) enum InvalidConfirmation {
+pub(crate) enum InvalidConfirmation {
     #[error(transparent)]
     Elsewhere(#[from] WrongStream),
     #[error("{0}")]
@@ -116,7 +116,7 @@ pub(super) enum Captured {
 }
 
 impl DestinationStreams {
-    pub(in crate::operations) fn new(connection: &Connection, timeout: Duration) -> Self {
+    pub(crate) fn new(connection: &Connection, timeout: Duration) -> Self {
         let reader = FactsReader::new(connection, timeout);
         Self {
             connection: connection.clone(),
@@ -374,7 +374,7 @@ impl DestinationStreams {
 
     /// Verifies that the `expected` stream has confirmed a message, and that it keeps the message.
     /// Without an expected stream, any that captures the subject will do.
-    pub(in crate::operations) async fn verify(
+    pub(crate) async fn verify(
         &mut self,
         expected: Option<&str>,
         subject: &str,

@@ -6,24 +6,24 @@
 use std::fmt;
 
 use bytes::Bytes;
+use jetsink_base::clock::{Clock as _, SystemClock};
+use jetsink_dead_letter::{Recovered, Summary};
+use jetsink_message::envelope::{EDITED_HEADER, Headers, REQUEST_KEY_HEADER};
 use serde::de::IgnoredAny;
 
 use super::destinations::keeps_current_values;
 use super::pass::RedrivePass;
 use super::recipients::is_from_watcher;
 use super::{Prediction, RedriveRoute};
-use crate::base::clock::{Clock as _, SystemClock};
-use crate::dead_letter::{Recovered, Summary};
-use crate::message::envelope::{EDITED_HEADER, Headers, REQUEST_KEY_HEADER};
-use crate::operations::dead_letters::KeepReason;
-use crate::operations::dead_letters::session::DlqSession;
-use crate::operations::discards::DiscardRecorder;
+use crate::dead_letters::KeepReason;
+use crate::dead_letters::session::DlqSession;
+use crate::discards::DiscardRecorder;
 
 #[derive(Clone)]
-pub(crate) struct PayloadEdit {
-    pub(crate) payload: Bytes,
+pub struct PayloadEdit {
+    pub payload: Bytes,
     /// Whether `--force-payload` has turned off the check for accidents.
-    pub(crate) is_forced: bool,
+    pub is_forced: bool,
 }
 
 /// Shows the size only.

@@ -1,29 +1,29 @@
 //! Collects the letters whose writes still fail, for the summary of a redrive.
 
+use jetsink_base::text::{counted, on_one_line};
 use serde::Serialize;
 
-use crate::base::text::{counted, on_one_line};
-use crate::operations::dead_letters::letter::Letter;
+use crate::dead_letters::letter::Letter;
 
 /// How many letters the summary names.
 const MAX_NAMED: usize = 10;
 
 /// The letters that stay because the sink has neither stored nor refused their messages.
 #[derive(Clone, Debug, Default, Serialize)]
-pub(crate) struct FailedLetters {
+pub struct FailedLetters {
     failed: u64,
     /// The letters that were passed over, because another letter of their destination has failed.
     passed_over: u64,
     first_failures: Vec<FailedLetter>,
     /// An outage has ended the redrive of a pipeline, so its letters need no more than another try.
     #[serde(skip)]
-    pub(crate) has_met_outage: bool,
+    pub has_met_outage: bool,
     /// A request for a single message got a response such as 500, which an API can repeat for its key.
     #[serde(skip)]
-    pub(crate) may_need_new_key: bool,
+    pub may_need_new_key: bool,
     /// Set if failures for which their letters may be to blame have ended the redrive of a pipeline.
     #[serde(skip)]
-    pub(crate) resume: Option<ResumePoint>,
+    pub resume: Option<ResumePoint>,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -34,7 +34,7 @@ struct FailedLetter {
 
 /// The first letter behind the failures, in the order in which the redrive sends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum ResumePoint {
+pub enum ResumePoint {
     /// A sequence of the dead-letter stream.
     Letter(u64),
     /// A sequence of the source stream, for a redrive that sorts its letters by their originals.
@@ -64,12 +64,12 @@ impl FailedLetters {
         self.resume = Some(self.resume.map_or(point, |earlier| earlier.min(point)));
     }
 
-    pub(crate) const fn is_empty(&self) -> bool {
+    pub const fn is_empty(&self) -> bool {
         self.failed == 0
     }
 
     /// Returns the lines of the summary.
-    pub(crate) fn remarks(&self) -> Vec<String> {
+    pub fn remarks(&self) -> Vec<String> {
         if self.is_empty() {
             return Vec::new();
         }

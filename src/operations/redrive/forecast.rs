@@ -3,24 +3,23 @@
 
 use std::collections::BTreeMap;
 
+use jetsink_base::clock::{Clock as _, SystemClock};
+use jetsink_base::error::chain;
+use jetsink_config::Settings;
+use jetsink_dead_letter::{Recovered, Summary};
+use jetsink_delivery::Rejection;
+use jetsink_message::envelope::{Envelope, SourceNames};
+
 use super::pipeline_redrive::envelope;
-use crate::base::clock::{Clock as _, SystemClock};
-use crate::base::error::chain;
-use crate::config::Settings;
-use crate::dead_letter::{Recovered, Summary};
-use crate::delivery::Rejection;
-use crate::message::envelope::{Envelope, SourceNames};
-use crate::operations::dead_letters::KeepReason;
-use crate::operations::dead_letters::original::OriginalFinder;
-use crate::operations::dead_letters::session::DlqSession;
-use crate::operations::message::OperationMessage;
-use crate::operations::preview::{
-    PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
-};
+use crate::dead_letters::KeepReason;
+use crate::dead_letters::original::OriginalFinder;
+use crate::dead_letters::session::DlqSession;
+use crate::message::OperationMessage;
+use crate::preview::{PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck};
 
 /// What a dry run expects the pipeline to do with a message that it would send.
 #[derive(Clone, Debug)]
-pub(crate) enum Prediction {
+pub enum Prediction {
     /// The pipeline is not known, or its keys or schemas cannot be read.
     Unchecked,
     /// The pipeline only watches another application's durable, so it has no checks.
@@ -30,7 +29,7 @@ pub(crate) enum Prediction {
 }
 
 impl Prediction {
-    pub(crate) fn rejection(&self) -> Option<&Rejection> {
+    pub fn rejection(&self) -> Option<&Rejection> {
         match self {
             Self::Rejected(rejection) => Some(rejection),
             Self::Unchecked | Self::Watched | Self::Passes => None,
@@ -97,7 +96,7 @@ impl Forecasts {
 
 /// Predicts the outcome for a single dead letter of the pipeline with these settings. Loads only
 /// the keys and schemas for the letter's subject.
-pub(crate) async fn forecast(
+pub async fn forecast(
     letter: &Recovered,
     originals: &mut OriginalFinder,
     settings: &Settings,

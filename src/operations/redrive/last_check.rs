@@ -3,11 +3,12 @@
 
 use std::time::Duration;
 
+use jetsink_config::Settings;
+use jetsink_delivery::BoxFuture;
+use jetsink_message::envelope::Identity;
+use jetsink_runner::WriteCheck;
+
 use super::pass::{PendingLetter, RedrivePass};
-use crate::config::Settings;
-use crate::delivery::BoxFuture;
-use crate::message::envelope::Identity;
-use crate::runner::WriteCheck;
 
 /// The most writes in a batch that can replace a value, if the sink must keep their order.
 const MAX_ORDERED: usize = 16;

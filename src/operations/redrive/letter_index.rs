@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, HashSet};
 
-use crate::dead_letter::Summary;
-use crate::message::envelope::Identity;
-use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::reader::LetterReader;
-use crate::operations::dead_letters::selection::ChosenLetters;
-use crate::operations::dead_letters::session::DlqSession;
+use jetsink_dead_letter::Summary;
+use jetsink_message::envelope::Identity;
+
+use crate::dead_letters::DlqError;
+use crate::dead_letters::reader::LetterReader;
+use crate::dead_letters::selection::ChosenLetters;
+use crate::dead_letters::session::DlqSession;
 
 /// The most letters to remember, which take about 140 MiB. A further letter counts as absent, so
 /// the redrive keeps more letters, and repeats nothing.

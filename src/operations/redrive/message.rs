@@ -4,7 +4,7 @@
 //! The copy repeats the original's headers, but renames the *commands* to the server (`Nats-*` and
 //! `Nmqtt-*`, except for `Nats-Sinks-*` and `Nats-Message-Id`). A command could delete messages,
 //! and the old `Nats-Msg-Id` could make the stream drop the copy as a duplicate. Pipelines still
-//! report the renamed id as the [`message_id`](crate::message::envelope::Envelope::message_id). A
+//! report the renamed id as the [`message_id`](jetsink_message::envelope::Envelope::message_id). A
 //! message that would mean something else without its command is not sent.
 //!
 //! Servers up to 2.9 search the whole header block for the text `Nats-Msg-Id`, and miss the id if
@@ -14,24 +14,24 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use sha2::{Digest as _, Sha256};
-
-use super::copies::OriginalId;
-use crate::base::clock::Timestamp;
-use crate::base::reason::Stage;
-use crate::base::subject::{LONGEST_SUBJECT, is_service};
-use crate::base::text::on_one_line;
-use crate::config::parse_duration;
-use crate::dead_letter::Summary;
-use crate::message::envelope::{
+use jetsink_base::clock::Timestamp;
+use jetsink_base::reason::Stage;
+use jetsink_base::subject::{LONGEST_SUBJECT, is_service};
+use jetsink_base::text::on_one_line;
+use jetsink_base::value::duration::parse as parse_duration;
+use jetsink_dead_letter::Summary;
+use jetsink_message::envelope::{
     EDITED_HEADER, Headers, Identity, ORIGIN_HEADERS, ORIGINAL_ID_HEADER, ORIGINAL_SUBJECT_HEADER,
     Origin, REDRIVE_COUNT_HEADER, REDRIVE_ID, REQUEST_KEY_HEADER, RejectedRequest, RequestKey,
     is_command, is_id_of_jetsink,
 };
-use crate::operations::dead_letters::KeepReason;
-use crate::operations::message::OperationMessage;
+use sha2::{Digest as _, Sha256};
 
-pub(crate) const DEFAULT_MAX_REDRIVES: u64 = 3;
+use super::copies::OriginalId;
+use crate::dead_letters::KeepReason;
+use crate::message::OperationMessage;
+
+pub const DEFAULT_MAX_REDRIVES: u64 = 3;
 /// The header that counts how often a message was redriven.
 pub(super) const COUNT_HEADER: &str = REDRIVE_COUNT_HEADER;
 const RENAMED_PREFIX: &str = "Jetsink-Original-";
@@ -84,22 +84,22 @@ pub(super) struct CopyContext<'a> {
 
 /// How the messages are published.
 #[derive(Clone, Debug)]
-pub(crate) struct PublishOptions {
+pub struct PublishOptions {
     /// The subject to publish to, instead of the original's.
-    pub(crate) to: Option<String>,
+    pub to: Option<String>,
     /// The stream that must confirm, instead of the original's or the one that captures `to`.
-    pub(crate) to_stream: Option<String>,
+    pub to_stream: Option<String>,
     /// Send a copy only when it makes the stream remove no unread message.
-    pub(crate) is_paced: bool,
+    pub is_paced: bool,
     /// A message that was redriven this often is left alone.
-    pub(crate) max_redrives: u64,
+    pub max_redrives: u64,
     /// Send a copy even if another durable then gets the message a second time.
-    pub(crate) allow_repeats: bool,
+    pub allow_repeats: bool,
     /// Repeat the original's `Nats-Msg-Id`.
-    pub(crate) keep_message_id: bool,
-    pub(crate) without_headers: bool,
+    pub keep_message_id: bool,
+    pub without_headers: bool,
     /// The letter's durable sends the copy with a new `Idempotency-Key`.
-    pub(crate) has_new_key: bool,
+    pub has_new_key: bool,
 }
 
 impl Default for PublishOptions {
@@ -727,7 +727,7 @@ mod tests {
     #[test]
     fn the_message_id_stays_that_of_the_original() {
         let id_of = |headers: &Headers| {
-            let mut envelope = crate::testing::builders::envelope(1).build();
+            let mut envelope = jetsink_message::envelope::builder::envelope(1).build();
             envelope.headers = headers.clone();
             envelope.message_id().map(str::to_owned)
         };

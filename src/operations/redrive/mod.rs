@@ -41,26 +41,29 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::text::counted;
+use jetsink_delivery::Rejection;
+use jetsink_nats::Requests;
 use roaring::RoaringTreemap;
 use tokio::time::Instant;
 
-pub(crate) use self::edit::PayloadEdit;
-pub(crate) use self::failed_letters::{FailedLetters, ResumePoint};
-pub(crate) use self::forecast::{Prediction, forecast};
-pub(crate) use self::lock::Locking;
+pub use self::edit::PayloadEdit;
+pub use self::failed_letters::{FailedLetters, ResumePoint};
+pub use self::forecast::{Prediction, forecast};
+pub use self::lock::Locking;
 use self::lock::RedriveLock;
-pub(crate) use self::message::{DEFAULT_MAX_REDRIVES, PublishOptions};
+pub use self::message::{DEFAULT_MAX_REDRIVES, PublishOptions};
 use self::overwrites::{OverwriteChecks, survey};
-pub(crate) use self::pass::RedriveCounts;
+pub use self::pass::RedriveCounts;
 use self::pass::RedrivePass;
 use self::pipeline::ThroughPipeline;
-pub(crate) use self::pipeline::longest_write_timeout;
+pub use self::pipeline::longest_write_timeout;
 use self::pipeline_warnings::PipelineWarnings;
 use self::publish::CopyPublisher;
-pub(crate) use self::recipients::DirectRedrive;
-pub(crate) use self::remaining::RemainingLetters;
-pub(crate) use self::safety::{Safety, SafetyCounts};
-pub(crate) use self::verdicts::VerdictCounts;
+pub use self::recipients::DirectRedrive;
+pub use self::remaining::RemainingLetters;
+pub use self::safety::{Safety, SafetyCounts};
+pub use self::verdicts::VerdictCounts;
 use super::dead_letters::durables::CountsByDurable;
 use super::dead_letters::letter::{FoundLetter, Letter};
 use super::dead_letters::original::OriginalFinder;
@@ -69,10 +72,7 @@ use super::dead_letters::reader::{LetterReader, ReadTally};
 use super::dead_letters::selection::{ChosenLetters, LetterSelection};
 use super::dead_letters::session::DlqSession;
 use super::dead_letters::{DlqError, KeepReason, separate_kept};
-use crate::base::text::counted;
-use crate::delivery::Rejection;
-use crate::nats::Requests;
-use crate::operations::pacer::Pacer;
+use crate::pacer::Pacer;
 
 /// How often jetsink awaits the confirmations, and deletes the dead letters of the confirmed
 /// messages.
@@ -80,25 +80,25 @@ const CONFIRM_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Which dead letters to redrive, and how.
 #[derive(Clone, Debug)]
-pub(crate) struct RedriveRequest {
-    pub(crate) chosen: ChosenLetters,
+pub struct RedriveRequest {
+    pub chosen: ChosenLetters,
     /// The most messages to send.
-    pub(crate) limit: u64,
-    pub(crate) route: RedriveRoute,
+    pub limit: u64,
+    pub route: RedriveRoute,
     /// The highest accepted risk of replacing a newer value. With `Outdated`, no letter is checked.
-    pub(crate) accepted: Safety,
+    pub accepted: Safety,
     /// A replacement for the payload, which needs exactly one chosen dead letter.
-    pub(crate) edit: Option<PayloadEdit>,
+    pub edit: Option<PayloadEdit>,
     /// The most messages to send in a second. Not zero.
-    pub(crate) rate: Option<u32>,
-    pub(crate) locking: Locking,
+    pub rate: Option<u32>,
+    pub locking: Locking,
     /// Only report what would be done.
-    pub(crate) is_dry_run: bool,
+    pub is_dry_run: bool,
 }
 
 /// Where the messages go.
 #[derive(Clone, Debug)]
-pub(crate) enum RedriveRoute {
+pub enum RedriveRoute {
     Publish {
         options: PublishOptions,
         /// How long to wait until the pipeline has accepted or rejected the messages.
@@ -109,7 +109,7 @@ pub(crate) enum RedriveRoute {
 }
 
 /// A redrive that can begin. Nothing is sent yet, and no sink is open, since it may take a lock.
-pub(crate) struct RedrivePlan {
+pub struct RedrivePlan {
     request: RedriveRequest,
     /// `None` for the route through the pipeline.
     publisher: Option<Box<CopyPublisher>>,
@@ -119,41 +119,41 @@ pub(crate) struct RedrivePlan {
 }
 
 /// How a redrive ended.
-pub(crate) struct RedriveReport {
-    pub(crate) outcome: RedriveCounts,
-    pub(crate) failures: FailedLetters,
+pub struct RedriveReport {
+    pub outcome: RedriveCounts,
+    pub failures: FailedLetters,
     /// The confirmed messages, or those that a dry run would send, counted by durable.
-    pub(crate) durables: CountsByDurable,
-    pub(crate) tally: ReadTally,
+    pub durables: CountsByDurable,
+    pub tally: ReadTally,
     /// The sink writes to standard output, so nothing else should be written there.
-    pub(crate) uses_stdout: bool,
+    pub uses_stdout: bool,
     /// The error that ended the redrive early, if any. The counts are valid in either case.
-    pub(crate) ended: Result<(), DlqError>,
+    pub ended: Result<(), DlqError>,
 }
 
 /// Receives each dead letter of a dry run, with its risk of replacing a newer value, and with its
 /// destination or the reason why it would stay.
-pub(crate) type DryRunCallback<'a> = dyn FnMut(&Letter, Safety, &Result<RedriveDestination, KeepReason>) -> io::Result<()>
+pub type DryRunCallback<'a> = dyn FnMut(&Letter, Safety, &Result<RedriveDestination, KeepReason>) -> io::Result<()>
     + Send
     + 'a;
 
 /// Where a message goes, for the dry run.
-pub(crate) struct RedriveDestination {
+pub struct RedriveDestination {
     /// `None`: it goes through the pipeline.
-    pub(crate) subject: Option<String>,
+    pub subject: Option<String>,
     /// The stream that has to confirm, if it is known.
-    pub(crate) stream: Option<String>,
+    pub stream: Option<String>,
     /// The letter lacks something, so the message comes from the source stream.
-    pub(crate) from_source_stream: bool,
+    pub from_source_stream: bool,
     /// An earlier dead letter has the same original, so nothing is published for this one.
-    pub(crate) shares_copy: bool,
-    pub(crate) prediction: Prediction,
+    pub shares_copy: bool,
+    pub prediction: Prediction,
 }
 
 impl RedriveDestination {
     /// Returns the predicted rejection of a write through the pipeline, after which the dead letter
     /// would stay. The letter of a published copy is deleted whatever the prediction.
-    pub(crate) fn expected_refusal(&self) -> Option<&Rejection> {
+    pub fn expected_refusal(&self) -> Option<&Rejection> {
         if self.subject.is_some() {
             return None;
         }
@@ -215,7 +215,7 @@ impl RedriveSender {
 
 impl RedriveRoute {
     /// Where the messages go, such as `to their original subjects`.
-    pub(crate) fn in_words(&self) -> String {
+    pub fn in_words(&self) -> String {
         match self {
             Self::ThroughPipeline => "through the pipeline".to_owned(),
             Self::Publish { options, .. } => match &options.to {
@@ -229,10 +229,7 @@ impl RedriveRoute {
 impl RedrivePlan {
     /// Counts the dead letters that the redrive would take, and warns of other consumers that their
     /// messages would reach.
-    pub(crate) async fn inspect(
-        &mut self,
-        session: &mut DlqSession,
-    ) -> Result<CountsByDurable, DlqError> {
+    pub async fn inspect(&mut self, session: &mut DlqSession) -> Result<CountsByDurable, DlqError> {
         let limit = self.request.limit;
         let mut letters = LetterReader::chosen(&self.request.chosen, session).await?;
         letters.begin_phase("counting", limit, session);
@@ -264,7 +261,7 @@ impl RedrivePlan {
     }
 
     /// Returns how long the writes in flight can take after a stop.
-    pub(crate) fn write_timeout(&self, session: &DlqSession) -> Duration {
+    pub fn write_timeout(&self, session: &DlqSession) -> Duration {
         match self.request.route {
             RedriveRoute::Publish { .. } => session.request_timeout,
             RedriveRoute::ThroughPipeline => longest_write_timeout(&session.pipelines),
@@ -272,7 +269,7 @@ impl RedrivePlan {
     }
 
     /// Waits for other redrives, and sends the messages. An error means that nothing was sent.
-    pub(crate) async fn run(
+    pub async fn run(
         mut self,
         session: &mut DlqSession,
         planned: &mut DryRunCallback<'_>,
@@ -411,7 +408,7 @@ impl RedriveRequest {
     }
 
     /// Checks that the redrive is possible.
-    pub(crate) async fn plan(self, session: &DlqSession) -> Result<RedrivePlan, DlqError> {
+    pub async fn plan(self, session: &DlqSession) -> Result<RedrivePlan, DlqError> {
         let is_single = match &self.chosen {
             ChosenLetters::Sequences(sequences) => sequences.len() == 1,
             ChosenLetters::Previewed(letters) => letters.len() <= 1,

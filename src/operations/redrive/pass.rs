@@ -3,6 +3,10 @@
 //! A letter is a [`PendingLetter`] while its message is on its way. With the confirmation of a
 //! stream or a sink it becomes a [`RedrivenLetter`], and only those can be deleted.
 
+use jetsink_base::clock::{Clock as _, SystemClock};
+use jetsink_dead_letter::{Recovered, Summary};
+use jetsink_delivery::Committed;
+use jetsink_nats::{Confirmed, Requests, StreamMessage};
 use serde::Serialize;
 use tokio::time::Instant;
 
@@ -13,54 +17,50 @@ use super::pipeline_warnings::PipelineWarnings;
 use super::recipients::{DirectRedrive, direct_advice};
 use super::verdicts::VerdictCounts;
 use super::{Prediction, RedriveDestination, RedriveRequest, Safety, SafetyCounts, edit};
-use crate::base::clock::{Clock as _, SystemClock};
-use crate::dead_letter::{Recovered, Summary};
-use crate::delivery::Committed;
-use crate::nats::{Confirmed, Requests, StreamMessage};
-use crate::operations::dead_letters::delete::{Deletion, delete};
-use crate::operations::dead_letters::durables::CountsByDurable;
-use crate::operations::dead_letters::letter::Letter;
-use crate::operations::dead_letters::original::OriginalFinder;
-use crate::operations::dead_letters::session::DlqSession;
-use crate::operations::dead_letters::{DlqError, KeepReason};
+use crate::dead_letters::delete::{Deletion, delete};
+use crate::dead_letters::durables::CountsByDurable;
+use crate::dead_letters::letter::Letter;
+use crate::dead_letters::original::OriginalFinder;
+use crate::dead_letters::session::DlqSession;
+use crate::dead_letters::{DlqError, KeepReason};
 
 /// The numbers of dead letters by their result.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
-pub(crate) struct RedriveCounts {
+pub struct RedriveCounts {
     /// Confirmed, and the dead letter deleted.
-    pub(crate) redriven: u64,
+    pub redriven: u64,
     /// Redriven letters whose message the stream or the sink had already.
-    pub(crate) already_there: u64,
+    pub already_there: u64,
     /// Redriven letters with the same original as an earlier letter, so that one published copy
     /// serves both.
-    pub(crate) shared_copies: u64,
+    pub shared_copies: u64,
     /// Unselected dead letters that were deleted, since their durables get the copies too.
-    pub(crate) replaced: u64,
+    pub replaced: u64,
     /// Not sent or not confirmed, so the dead letter stays.
-    pub(crate) kept: u64,
+    pub kept: u64,
     /// Sent, and may have replaced a newer value.
-    pub(crate) raced: u64,
+    pub raced: u64,
     /// Confirmed, but the dead letter could not be deleted.
-    pub(crate) not_deleted: u64,
+    pub not_deleted: u64,
     /// Confirmed messages that came from the source stream, since their dead letters lack
     /// something.
     from_source_stream: u64,
     /// In a dry run: messages that would be sent, and that their pipeline would reject again.
     #[serde(skip)]
-    pub(crate) predicted_rejections: u64,
+    pub predicted_rejections: u64,
     /// In a dry run: messages that would be sent, and that no known pipeline has checked.
     #[serde(skip)]
-    pub(crate) unchecked: u64,
+    pub unchecked: u64,
     /// Whether kept letters were advised to go through their pipelines, and what that needs.
     #[serde(skip)]
-    pub(crate) advised_direct: Option<DirectRedrive>,
+    pub advised_direct: Option<DirectRedrive>,
     /// The letters by their risk of replacing a newer value. `None` where no message can replace a
     /// value, and with `--overwrite`.
     #[serde(flatten)]
-    pub(crate) safety: Option<SafetyCounts>,
+    pub safety: Option<SafetyCounts>,
     /// With `--wait`: how many messages the pipelines have accepted or rejected again.
     #[serde(flatten)]
-    pub(crate) verdicts: Option<VerdictCounts>,
+    pub verdicts: Option<VerdictCounts>,
 }
 
 /// The state of one pass over the chosen dead letters.

@@ -10,15 +10,16 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::time::Duration;
 
+use jetsink_base::error::chain;
+use jetsink_runner::Replay;
+
 use super::RedriveDestination;
 use super::pass::RedrivePass;
 use super::pipeline_redrive::PipelineRedrive;
-use crate::base::error::chain;
-use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::letter::FoundLetter;
-use crate::operations::dead_letters::pipelines::KnownPipelines;
-use crate::operations::dead_letters::session::DlqSession;
-use crate::runner::Replay;
+use crate::dead_letters::DlqError;
+use crate::dead_letters::letter::FoundLetter;
+use crate::dead_letters::pipelines::KnownPipelines;
+use crate::dead_letters::session::DlqSession;
 
 /// Sends the originals of dead letters into the sinks of their pipelines.
 pub(super) struct ThroughPipeline {
@@ -100,7 +101,7 @@ impl ThroughPipeline {
 }
 
 /// Returns how long a write into the sink of any of these pipelines can take.
-pub(crate) fn longest_write_timeout(pipelines: &KnownPipelines) -> Duration {
+pub fn longest_write_timeout(pipelines: &KnownPipelines) -> Duration {
     let all = pipelines.all().iter();
     let timeouts = all.map(|pipeline| Replay::write_timeout(&pipeline.settings().delivery));
     timeouts.max().unwrap_or_default()

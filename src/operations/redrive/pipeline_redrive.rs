@@ -8,31 +8,29 @@
 
 use std::sync::Arc;
 
+use jetsink_base::error::chain;
+use jetsink_base::reason::ReasonCode;
+use jetsink_config::Settings;
+use jetsink_dead_letter::{Recovered, Summary};
+use jetsink_delivery::Rejection;
+use jetsink_message::envelope::{Envelope, Identity, SourceNames, is_command};
+use jetsink_nats::{NatsError, replayed};
+use jetsink_pipeline::changes::check_writer;
+use jetsink_runner::{Added, Flushed};
+use jetsink_sinks_contract::DestinationKind;
+use jetsink_stages::Gate;
+
 use super::last_check::{LastCheck, max_batched, max_overwriting};
 use super::overwrites::OverwriteVerdict;
 use super::pass::{PendingLetter, RedrivePass, RedrivenLetter};
 use super::{Prediction, RedriveDestination, skips};
-use crate::base::error::chain;
-use crate::base::reason::ReasonCode;
-use crate::config::Settings;
-use crate::dead_letter::{Recovered, Summary};
-use crate::delivery::Rejection;
-use crate::message::envelope::{Envelope, Identity, SourceNames, is_command};
-use crate::nats::NatsError;
-use crate::nats::replayed;
-use crate::operations::dead_letters::letter::FoundLetter;
-use crate::operations::dead_letters::original::{OriginalFinder, original_in_letter};
-use crate::operations::dead_letters::pipelines::KnownPipeline;
-use crate::operations::dead_letters::session::DlqSession;
-use crate::operations::dead_letters::{DlqError, KeepReason};
-use crate::operations::preview::{
-    PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
-};
-use crate::operations::replay::{OpenReplay, ReplayError, ReplayPurpose};
-use crate::pipeline::changes::check_writer;
-use crate::runner::{Added, Flushed};
-use crate::sinks::DestinationKind;
-use crate::stages::Gate;
+use crate::dead_letters::letter::FoundLetter;
+use crate::dead_letters::original::{OriginalFinder, original_in_letter};
+use crate::dead_letters::pipelines::KnownPipeline;
+use crate::dead_letters::session::DlqSession;
+use crate::dead_letters::{DlqError, KeepReason};
+use crate::preview::{PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck};
+use crate::replay::{OpenReplay, ReplayError, ReplayPurpose};
 
 /// How many dead letters are deleted together if the sink has their messages already.
 const MAX_FOUND: usize = 256;

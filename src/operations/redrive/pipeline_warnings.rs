@@ -4,13 +4,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::base::text::on_one_line;
-use crate::dead_letter::Summary;
-use crate::nats::{FactsReader, NatsError};
-use crate::operations::dead_letters::session::DlqSession;
-use crate::operations::replay::{describe_late_messages, order_warning};
-use crate::pipeline::changes::{PipelineRecord, check_writer};
-use crate::sinks::{LateMessageRisk, LateWrite};
+use jetsink_base::text::on_one_line;
+use jetsink_dead_letter::Summary;
+use jetsink_nats::{FactsReader, NatsError};
+use jetsink_pipeline::changes::{PipelineRecord, check_writer};
+use jetsink_sinks_contract::{LateMessageRisk, LateWrite};
+
+use crate::dead_letters::session::DlqSession;
+use crate::replay::{describe_late_messages, order_warning};
 
 /// Anybody who may publish a dead letter can make up durables, and each costs a request.
 const MAX_READ_RECORDS: usize = 1000;

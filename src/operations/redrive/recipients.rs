@@ -4,15 +4,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use jetsink_base::reason::ReasonCode;
+use jetsink_dead_letter::Summary;
+use jetsink_jetstream::api::ConsumerInfo;
+use jetsink_jetstream::preflight::FetchResult;
+use jetsink_nats::FactsReader;
 use tokio::time::Instant;
 
 use super::Safety;
-use crate::base::reason::ReasonCode;
-use crate::dead_letter::Summary;
-use crate::jetstream::api::ConsumerInfo;
-use crate::jetstream::preflight::FetchResult;
-use crate::nats::FactsReader;
-use crate::operations::dead_letters::session::DlqSession;
+use crate::dead_letters::session::DlqSession;
 
 /// A durable is read again after this time, since an application can delete it during a redrive.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
@@ -121,7 +121,7 @@ pub(super) fn is_from_watcher(session: &DlqSession, letter: &Summary) -> bool {
 
 /// When a redrive can write a letter into the sink of its pipeline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum DirectRedrive {
+pub enum DirectRedrive {
     BesideDaemon,
     AfterStop,
 }

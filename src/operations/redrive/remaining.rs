@@ -3,27 +3,27 @@
 use std::fmt;
 use std::time::Duration;
 
+use jetsink_base::text::counted;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use crate::base::text::counted;
-use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::reader::LetterReader;
-use crate::operations::dead_letters::selection::ChosenLetters;
-use crate::operations::dead_letters::session::DlqSession;
+use crate::dead_letters::DlqError;
+use crate::dead_letters::reader::LetterReader;
+use crate::dead_letters::selection::ChosenLetters;
+use crate::dead_letters::session::DlqSession;
 
 /// The operator waits for the end, so a long stream is not read to its end.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug)]
-pub(crate) struct RemainingLetters {
+pub struct RemainingLetters {
     sequences: Vec<u64>,
     is_exact: bool,
 }
 
 impl RemainingLetters {
     /// Returns `None` if no chosen letter is left. The session ignores its stop from then on.
-    pub(crate) async fn find(chosen: &ChosenLetters, session: &mut DlqSession) -> Option<Self> {
+    pub async fn find(chosen: &ChosenLetters, session: &mut DlqSession) -> Option<Self> {
         session.stop = CancellationToken::new();
         let mut sequences = Vec::new();
         let reading = Box::pin(async {
@@ -48,7 +48,7 @@ impl RemainingLetters {
     }
 
     /// Returns their sequences, unless the time has not sufficed to find all.
-    pub(crate) fn all(&self) -> Option<&[u64]> {
+    pub fn all(&self) -> Option<&[u64]> {
         self.is_exact.then_some(&self.sequences)
     }
 }

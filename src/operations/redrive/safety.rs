@@ -8,7 +8,7 @@ use serde::Serialize;
 /// The risk of redriving a dead letter, from the lowest to the highest.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Safety {
+pub enum Safety {
     /// The message replaces no newer value.
     #[default]
     Safe,
@@ -32,8 +32,8 @@ impl Safety {
 
 /// The dead letters of a redrive by their class.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
-pub(crate) struct SafetyCounts {
-    pub(crate) safe: u64,
+pub struct SafetyCounts {
+    pub safe: u64,
     pub(crate) outdated: u64,
     pub(crate) uncertain: u64,
 }

@@ -4,17 +4,16 @@
 
 use std::collections::BTreeMap;
 
+use jetsink_base::clock::{Clock as _, SystemClock, Timestamp};
+use jetsink_base::error::chain;
+use jetsink_dead_letter::Summary;
+use jetsink_message::envelope::{Envelope, SourceNames};
+
 use super::audience::Repeat;
-use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::base::error::chain;
-use crate::dead_letter::Summary;
-use crate::message::envelope::{Envelope, SourceNames};
-use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::pipelines::KnownPipelines;
-use crate::operations::message::OperationMessage;
-use crate::operations::preview::{
-    PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
-};
+use crate::dead_letters::DlqError;
+use crate::dead_letters::pipelines::KnownPipelines;
+use crate::message::OperationMessage;
+use crate::preview::{PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck};
 
 /// Predicts the skips of the configured pipelines, for a redrive that publishes.
 #[derive(Default)]

@@ -8,20 +8,20 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use jetsink_base::error::chain;
+use jetsink_base::subject::SubjectPattern;
+use jetsink_config::Settings;
+use jetsink_jetstream::api::ConsumerConfig;
+use jetsink_jetstream::preflight::FetchResult;
+use jetsink_nats::{Confirmed, FactsReader};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
-use crate::base::error::chain;
-use crate::base::subject::SubjectPattern;
-use crate::config::Settings;
-use crate::jetstream::api::ConsumerConfig;
-use crate::jetstream::preflight::FetchResult;
-use crate::nats::{Confirmed, FactsReader};
-use crate::operations::dead_letters::letter::Letter;
-use crate::operations::dead_letters::reader::LetterReader;
-use crate::operations::dead_letters::selection::LetterSelection;
-use crate::operations::dead_letters::session::{DlqSession, LetterNote};
-use crate::operations::dead_letters::{DlqError, KeepReason};
+use crate::dead_letters::letter::Letter;
+use crate::dead_letters::reader::LetterReader;
+use crate::dead_letters::selection::LetterSelection;
+use crate::dead_letters::session::{DlqSession, LetterNote};
+use crate::dead_letters::{DlqError, KeepReason};
 
 /// How often the durable is read.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -34,11 +34,11 @@ const NEEDS_DEAD_LETTERS: &str =
 
 /// The numbers of copies by what the pipeline did with them.
 #[derive(Clone, Copy, Debug, Default, Serialize)]
-pub(crate) struct VerdictCounts {
-    pub(crate) accepted: u64,
-    pub(crate) rejected_again: u64,
+pub struct VerdictCounts {
+    pub accepted: u64,
+    pub rejected_again: u64,
     /// The pipeline does not read them, or did not settle them in time.
-    pub(crate) undecided: u64,
+    pub undecided: u64,
 }
 
 /// Follows the messages of a redrive at the durables of the configured pipelines.

@@ -5,14 +5,15 @@
 //! would store the original too. And a sink that writes to a directory forgets records that are
 //! older than its `dedup_horizon`.
 
+use jetsink_base::text::counted;
+use jetsink_delivery::Sink;
+use jetsink_jetstream::preflight::DestinationHistory;
+use jetsink_sinks::{SinkTable, stored_sequences};
+use jetsink_sinks_contract::ReadBackError;
 use roaring::RoaringTreemap;
 
 use super::contents::SelectedMessages;
 use super::{RestoreError, RestoreObstacle};
-use crate::base::text::counted;
-use crate::delivery::Sink;
-use crate::jetstream::preflight::DestinationHistory;
-use crate::sinks::{ReadBackError, SinkTable, stored_sequences};
 
 /// The sequences in the restored range that the destination already has.
 #[derive(Debug, Default)]

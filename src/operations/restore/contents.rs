@@ -9,16 +9,16 @@ use std::io;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_base::text::counted;
+use jetsink_message::envelope::{Envelope, Identity, SourceNames};
+use jetsink_stages::encryption::Decryptor;
 use roaring::RoaringTreemap;
 use rustc_hash::FxHashSet;
 
 use super::sorter::{EntryHead, SortedEntries, SortedReader};
 use super::spooled::{self, IS_ENCRYPTED, IS_TRANSFORMED, LOOKS_FLATTENED, MAY_BE_TRANSFORMED};
 use super::{RestoreError, RestoreObstacle, as_u64};
-use crate::base::clock::Timestamp;
-use crate::base::text::counted;
-use crate::message::envelope::{Envelope, Identity, SourceNames};
-use crate::stages::encryption::Decryptor;
 
 /// The clocks of the servers of a cluster can differ by this many nanoseconds.
 const CLOCK_SKEW: i64 = 2_000_000_000;
@@ -50,25 +50,25 @@ pub(super) struct SelectedMessages {
 
 /// The selected messages in numbers.
 #[derive(Clone, Debug)]
-pub(crate) struct RestoreSummary {
-    pub(crate) stream: String,
-    pub(crate) messages: u64,
+pub struct RestoreSummary {
+    pub stream: String,
+    pub messages: u64,
     /// The size of their subjects, headers and bodies.
-    pub(crate) bytes: u64,
-    pub(crate) first: Identity,
-    pub(crate) last: Identity,
+    pub bytes: u64,
+    pub first: Identity,
+    pub last: Identity,
     /// The sequences of all selected messages.
     pub(super) selected: RoaringTreemap,
     /// The number of records that were dropped because they repeat a message.
-    pub(crate) duplicates: u64,
-    pub(crate) encrypted: u64,
+    pub duplicates: u64,
+    pub encrypted: u64,
     /// The number of JSON bodies whose line breaks seem to have become spaces in the archive.
     pub(crate) flattened: u64,
-    pub(crate) transformed: u64,
+    pub transformed: u64,
     /// The number of messages whose archive format does not say whether they were transformed.
     pub(crate) maybe_transformed: u64,
     /// A description of the damaged records and files that are left out.
-    pub(crate) problems: Option<String>,
+    pub problems: Option<String>,
 }
 
 impl RestoreSummary {
@@ -147,7 +147,7 @@ impl RestoreSummary {
     }
 
     /// Returns how many sequences between the first and the last message are not restored.
-    pub(crate) const fn absent_sequences(&self) -> u64 {
+    pub const fn absent_sequences(&self) -> u64 {
         self.last.sequence - self.first.sequence - (self.messages - 1)
     }
 }
@@ -266,7 +266,7 @@ impl SelectedMessages {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::operations::restore::sorter::ExternalSorter;
+    use crate::restore::sorter::ExternalSorter;
 
     /// Each message is its sequence and its time in milliseconds.
     fn summary(messages: &[(u64, i64)]) -> Result<Option<RestoreSummary>, RestoreError> {

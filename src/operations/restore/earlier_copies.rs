@@ -5,15 +5,15 @@
 //! The whole target is read, not only its end: a publish can fail while later ones succeed, and
 //! the stream's duplicate window has often passed when a restore is continued.
 
+use jetsink_jetstream::api::StreamInfo;
+use jetsink_message::envelope::{COPY_ID, Identity, Origin};
+use jetsink_nats::{Connection, Scan, StreamMessage, StreamScanner};
 use roaring::RoaringTreemap;
 
 use super::contents::SelectedMessages;
 use super::sorter::ExternalSorter;
 use super::{RestoreError, RestoreObstacle};
-use crate::jetstream::api::StreamInfo;
-use crate::message::envelope::{COPY_ID, Identity, Origin};
-use crate::nats::{Connection, Scan, StreamMessage, StreamScanner};
-use crate::operations::progress::{PhaseGuard, ProgressReporter};
+use crate::progress::{PhaseGuard, ProgressReporter};
 
 /// The identities of more copies than fit here are ordered on disk.
 const MEMORY_BYTES: usize = 8 << 20;
@@ -192,8 +192,9 @@ fn original_of(id: &str, source: &str) -> Option<Identity> {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_base::clock::Timestamp;
+
     use super::*;
-    use crate::base::clock::Timestamp;
 
     #[test]
     fn only_a_restore_of_the_same_stream_counts() {

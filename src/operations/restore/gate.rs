@@ -4,14 +4,13 @@
 //! be repeated. A transform must not be applied twice. And a transformed or encrypted message was
 //! archived without its signature, so it would fail the signature check.
 
+use jetsink_delivery::{self as delivery, Effect, Judgement, Rejection};
+use jetsink_message::envelope::Envelope;
+use jetsink_message::record::{Content, Record};
+use jetsink_stages::authenticity::Authenticity;
+use jetsink_stages::transform::TransformSettings;
+use jetsink_stages::{Gate, GateError, GateSettings};
 use parking_lot::Mutex;
-
-use crate::delivery::{self, Effect, Judgement, Rejection};
-use crate::message::envelope::Envelope;
-use crate::message::record::{Content, Record};
-use crate::stages::authenticity::Authenticity;
-use crate::stages::transform::TransformSettings;
-use crate::stages::{Gate, GateError, GateSettings};
 
 /// The change that the archiving pipeline made to a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

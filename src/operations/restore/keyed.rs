@@ -10,13 +10,15 @@
 
 use std::sync::Arc;
 
+use jetsink_base::clock::{Clock as _, SystemClock, Timestamp};
+use jetsink_delivery::StreamAge;
+use jetsink_jetstream::preflight::DestinationHistory;
+use jetsink_message::envelope::{Identity, SourceNames};
+use jetsink_nats::{ApiError, Connection, StreamReader};
+use jetsink_sinks::SinkTable;
+use jetsink_sinks_contract::{ReadBackError, ReadScope, RecordTime, RecordVisitor, StoredRecord};
+
 use super::{RestoreError, RestoreObstacle, RestoreSummary};
-use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::delivery::StreamAge;
-use crate::jetstream::preflight::DestinationHistory;
-use crate::message::envelope::{Identity, SourceNames};
-use crate::nats::{ApiError, Connection, StreamReader};
-use crate::sinks::{ReadBackError, ReadScope, RecordTime, RecordVisitor, SinkTable, StoredRecord};
 
 /// Tables round times by less than this many nanoseconds.
 const ROUNDING_NANOS: i64 = 1_000_000;

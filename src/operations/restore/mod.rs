@@ -35,33 +35,35 @@ mod to_stream;
 use std::io;
 use std::ops::RangeInclusive;
 
-pub(crate) use self::contents::RestoreSummary;
-pub(crate) use self::to_pipeline::{PipelinePlan, PipelineRequest, RestoreCounts};
-pub(crate) use self::to_stream::{Continuation, StreamPlan, StreamRequest};
+use jetsink_base::clock::Timestamp;
+use jetsink_base::subject::SubjectPattern;
+use jetsink_config::Settings;
+use jetsink_message::envelope::SourceNames;
+use jetsink_nats::{ApiError, NatsError};
+use jetsink_sinks::archive;
+use jetsink_sinks_contract::ReadBackError;
+use jetsink_sinks_contract::archive::ArchiveReader;
+use jetsink_stages::GateError;
+use jetsink_stages::encryption::Decryptor;
+
+pub use self::contents::RestoreSummary;
+pub use self::to_pipeline::{PipelinePlan, PipelineRequest, RestoreCounts};
+pub use self::to_stream::{Continuation, StreamPlan, StreamRequest};
 use super::replay::ReplayError;
-use crate::base::clock::Timestamp;
-use crate::base::subject::SubjectPattern;
-use crate::config::Settings;
-use crate::message::envelope::SourceNames;
-use crate::nats::{ApiError, NatsError};
-use crate::sinks::ReadBackError;
-use crate::sinks::archive::{self, ArchiveReader};
-use crate::stages::GateError;
-use crate::stages::encryption::Decryptor;
 
 /// The archive to read, the messages to select from it, and how to treat them.
-pub(crate) struct RestoreSource {
-    pub(crate) archives: Archives,
-    pub(crate) selection: RestoreSelection,
-    pub(crate) decryptor: Decryptor,
+pub struct RestoreSource {
+    pub archives: Archives,
+    pub selection: RestoreSelection,
+    pub decryptor: Decryptor,
     /// Encrypted bodies are restored as the archive has them.
-    pub(crate) keeps_encrypted: bool,
+    pub keeps_encrypted: bool,
     /// What is damaged or cannot be restored is left out. Otherwise it prevents the restore.
-    pub(crate) allows_partial: bool,
+    pub allows_partial: bool,
 }
 
 /// The archives of one restore. A partitioned pipeline can have one for each partition.
-pub(crate) struct Archives {
+pub struct Archives {
     places: Vec<Box<dyn ArchiveReader>>,
     /// Whether the pipeline that writes them has a transform today; `None` if it is not known.
     has_transform: Option<bool>,
@@ -69,7 +71,7 @@ pub(crate) struct Archives {
 
 impl Archives {
     /// Opens the archive at this address: a directory, a file or a bucket.
-    pub(crate) fn at(address: &str) -> Result<Self, RestoreError> {
+    pub fn at(address: &str) -> Result<Self, RestoreError> {
         Ok(Self {
             places: vec![archive::at(address)?],
             has_transform: None,
@@ -77,7 +79,7 @@ impl Archives {
     }
 
     /// Opens the archives that a pipeline and its partitions write to.
-    pub(crate) fn of_pipeline(settings: &Settings) -> Result<Self, RestoreError> {
+    pub fn of_pipeline(settings: &Settings) -> Result<Self, RestoreError> {
         let mut pipelines = settings.pipelines();
         pipelines.dedup_by(|next, previous| next.sink == previous.sink);
         let places = pipelines.iter().map(|pipeline| {
@@ -93,16 +95,16 @@ impl Archives {
 
 /// Which messages of an archive are restored.
 #[derive(Clone, Debug)]
-pub(crate) struct RestoreSelection {
+pub struct RestoreSelection {
     /// The stream that stored them. `None`: the one that the records name.
-    pub(crate) stream: Option<String>,
-    pub(crate) sequences: RangeInclusive<u64>,
+    pub stream: Option<String>,
+    pub sequences: RangeInclusive<u64>,
     /// Inclusive.
-    pub(crate) since: Option<Timestamp>,
+    pub since: Option<Timestamp>,
     /// Exclusive.
-    pub(crate) until: Option<Timestamp>,
+    pub until: Option<Timestamp>,
     /// Empty for all subjects.
-    pub(crate) subjects: Vec<SubjectPattern>,
+    pub subjects: Vec<SubjectPattern>,
 }
 
 impl RestoreSelection {
@@ -114,7 +116,7 @@ impl RestoreSelection {
 
 /// Why a restore does not begin, or stops.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum RestoreError {
+pub enum RestoreError {
     #[error(transparent)]
     Archive(#[from] ReadBackError),
     #[error(transparent)]
@@ -160,7 +162,7 @@ impl From<ApiError> for RestoreError {
 
 /// Why a restore could give a wrong result. Nothing has been changed.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum RestoreObstacle {
+pub enum RestoreObstacle {
     #[error("Parquet objects do not name their stream; name it with --stream")]
     NoStreamName,
     #[error("the records name the stream {0:?}, and no stream can have this name")]
@@ -244,7 +246,7 @@ pub(crate) enum RestoreObstacle {
 }
 
 /// Whether a stream can have this name. With a dot, the message ids of copies would be ambiguous.
-pub(crate) fn is_stream_name(name: &str) -> bool {
+pub fn is_stream_name(name: &str) -> bool {
     let is_forbidden = |sign: char| sign.is_whitespace() || ".*>/\\".contains(sign);
     !name.is_empty() && !name.contains(is_forbidden)
 }

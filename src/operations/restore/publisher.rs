@@ -9,11 +9,11 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use jetsink_nats::{Answer, NatsError, Refused, Requests, SendError, Stored, Ticket, WrongStream};
+use jetsink_sinks_nats::{RestoreTarget, StreamCopy};
 use tokio::time::timeout_at;
 
-use crate::nats::{Answer, NatsError, Refused, Requests, SendError, Stored, Ticket, WrongStream};
-use crate::operations::pacer::Pacer;
-use crate::sinks::{RestoreTarget, StreamCopy};
+use crate::pacer::Pacer;
 
 /// As many as the nats sink has in flight (docs/internals/architecture.md#publishing).
 pub(super) const MAX_IN_FLIGHT: usize = 500;

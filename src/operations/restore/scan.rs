@@ -6,6 +6,14 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
+use jetsink_base::subject::SubjectPattern;
+use jetsink_base::text::counted;
+use jetsink_message::envelope::{ORIGIN_HEADERS, Origin, SourceNames};
+use jetsink_message::record::Record;
+use jetsink_message::record::spelling::is_object_chunk;
+use jetsink_sinks_contract::archive::{ArchiveScope, ArchiveVisitor, ArchivedBody, ArchivedRecord};
+use jetsink_sinks_nats::RestoreTarget;
+use jetsink_stages::encryption::{DecryptError, EncryptionSettings};
 use rustc_hash::FxHashSet;
 
 use super::contents::{RestoreSummary, SelectedMessages};
@@ -14,16 +22,7 @@ use super::spooled::{
     self, IS_ENCRYPTED, IS_JSON_VALUE, IS_TRANSFORMED, LOOKS_FLATTENED, MAY_BE_TRANSFORMED,
 };
 use super::{RestoreError, RestoreObstacle, RestoreSource, is_selected, is_stream_name};
-use crate::base::subject::SubjectPattern;
-use crate::base::text::counted;
-use crate::message::envelope::SourceNames;
-use crate::message::envelope::{ORIGIN_HEADERS, Origin};
-use crate::message::record::Record;
-use crate::message::record::spelling::is_object_chunk;
-use crate::operations::progress::{PhaseGuard, ProgressReporter};
-use crate::sinks::RestoreTarget;
-use crate::sinks::archive::{ArchiveScope, ArchiveVisitor, ArchivedBody, ArchivedRecord};
-use crate::stages::encryption::{DecryptError, EncryptionSettings};
+use crate::progress::{PhaseGuard, ProgressReporter};
 
 /// The sorter spills to disk beyond this size.
 const MEMORY_BYTES: usize = 16 << 20;

@@ -12,9 +12,10 @@ use std::io::{self, BufRead as _, BufReader, BufWriter, Read, Write};
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_message::envelope::Identity;
+
 use super::as_u64;
-use crate::base::clock::Timestamp;
-use crate::message::envelope::Identity;
 
 /// The memory that the read buffers of all runs share. Each run gets at least the minimum below.
 const MERGE_BYTES: usize = 16 << 20;

@@ -8,12 +8,11 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::{Buf as _, Bytes};
-
-use crate::base::json;
-use crate::message::envelope::{
+use jetsink_base::json;
+use jetsink_message::envelope::{
     Body, Envelope, Headers, Identity, Origin, SharedMetadata, SourceNames,
 };
-use crate::stages::encryption::{DecryptError, Decryptor, MessageName, is_envelope};
+use jetsink_stages::encryption::{DecryptError, Decryptor, MessageName, is_envelope};
 
 // The flags of an entry. If an archive has a message in several forms, the form with the lowest
 // flags is restored, since it is closest to the published message.
@@ -144,8 +143,9 @@ pub(super) fn decrypt(message: &mut Envelope, decryptor: &Decryptor) -> Result<(
 
 #[cfg(test)]
 mod tests {
+    use jetsink_sinks_kit::conformance::message;
+
     use super::*;
-    use crate::testing::conformance::message;
 
     #[test]
     fn repeated_headers_keep_their_order() {

@@ -5,17 +5,17 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_base::subject::SubjectPattern;
+use jetsink_base::text::{counted, shell_word};
+use jetsink_jetstream::api::{ConsumerInfo, StreamInfo, limit};
+use jetsink_jetstream::preflight::FetchResult;
+use jetsink_message::envelope::bucket_of;
+use jetsink_nats::{ApiError, Connection, FactsReader, NatsError, stream_configuration};
 use rustc_hash::FxHashSet;
 
 use super::contents::SelectedMessages;
 use super::{RestoreError, RestoreObstacle, RestoreSummary};
-use crate::base::clock::Timestamp;
-use crate::base::subject::SubjectPattern;
-use crate::base::text::{counted, shell_word};
-use crate::jetstream::api::{ConsumerInfo, StreamInfo, limit};
-use crate::jetstream::preflight::FetchResult;
-use crate::message::envelope::bucket_of;
-use crate::nats::{ApiError, Connection, FactsReader, NatsError, stream_configuration};
 
 /// The most streams that are searched for a way from the target to the source.
 const MAX_FEEDING_STREAMS: usize = 256;
@@ -226,8 +226,9 @@ pub(super) async fn receiving_consumers(
 
 #[cfg(test)]
 mod tests {
+    use jetsink_jetstream::api::StreamConfig;
+
     use super::*;
-    use crate::jetstream::api::StreamConfig;
 
     #[test]
     fn a_republish_can_reach_the_subjects_of_its_destination() {

@@ -7,6 +7,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::subject::SubjectPattern;
+use jetsink_base::text::counted;
+use jetsink_config::Settings;
+use jetsink_delivery::{Rejected, StreamAge};
+use jetsink_nats::{Connection, NatsError, replayed};
+use jetsink_pipeline::changes::{Harm, HarmKind, Refusal, check_writer};
+use jetsink_runner::{Added, Replay};
+use jetsink_sinks_contract::ReadBackError;
+use jetsink_stages::authenticity::Authenticity;
+use jetsink_stages::protection::Protection;
 use tokio_util::sync::CancellationToken;
 
 use super::catch_up::AlreadyStoredMessages;
@@ -16,19 +26,9 @@ use super::keyed::{self, ArchivedStream, KeyedTableState};
 use super::scan::{DestinationRequirements, scan};
 use super::spooled::{IS_ENCRYPTED, IS_TRANSFORMED, MAY_BE_TRANSFORMED};
 use super::{RestoreError, RestoreObstacle, RestoreSource, RestoreSummary, as_u64};
-use crate::base::subject::SubjectPattern;
-use crate::base::text::counted;
-use crate::config::Settings;
-use crate::delivery::{Rejected, StreamAge};
-use crate::nats::{Connection, NatsError, replayed};
-use crate::operations::pacer::Pacer;
-use crate::operations::progress::{PhaseGuard, ProgressReporter};
-use crate::operations::replay::{OpenReplay, ReplayPurpose, order_warning};
-use crate::pipeline::changes::{Harm, HarmKind, Refusal, check_writer};
-use crate::runner::{Added, Replay};
-use crate::sinks::ReadBackError;
-use crate::stages::authenticity::Authenticity;
-use crate::stages::protection::Protection;
+use crate::pacer::Pacer;
+use crate::progress::{PhaseGuard, ProgressReporter};
+use crate::replay::{OpenReplay, ReplayPurpose, order_warning};
 
 /// The most rejected messages that are named.
 const MAX_NAMED_REJECTIONS: u64 = 100;
@@ -36,16 +36,16 @@ const INTERRUPTED: &str = "the restore was interrupted";
 
 /// The operator's options for a restore into a sink.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct PipelineRequest {
+pub struct PipelineRequest {
     /// The value of `--transformed`, for formats that do not record whether a message was
     /// transformed.
-    pub(crate) is_transformed: Option<bool>,
+    pub is_transformed: Option<bool>,
     /// Messages per second, instead of `delivery.rate_limit`.
-    pub(crate) rate: Option<u32>,
+    pub rate: Option<u32>,
 }
 
 /// What a restore would write. Nothing is written before [`run`](Self::run).
-pub(crate) struct PipelinePlan {
+pub struct PipelinePlan {
     settings: Settings,
     contents: SelectedMessages,
     gate: Arc<RestoreGate>,
@@ -55,18 +55,18 @@ pub(crate) struct PipelinePlan {
     catch_up: AlreadyStoredMessages,
     rate: Option<u32>,
     is_transformed: bool,
-    pub(crate) warnings: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 /// What has become of the messages.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct RestoreCounts {
+pub struct RestoreCounts {
     /// In the sink now. It may have had some of them before.
-    pub(crate) stored: u64,
+    pub stored: u64,
     /// Skipped by the transform.
-    pub(crate) skipped: u64,
+    pub skipped: u64,
     /// Rejected by a check, or refused by the sink.
-    pub(crate) rejected: u64,
+    pub rejected: u64,
 }
 
 /// A transformed message passes no transform again, and its record does not say what that transform hid.
@@ -87,7 +87,7 @@ fn refuse_skipped_masks(settings: &Settings) -> Result<(), NatsError> {
 
 impl PipelinePlan {
     /// Reads the archive, and checks the destination.
-    pub(crate) async fn new(
+    pub async fn new(
         connection: &Connection,
         mut source: RestoreSource,
         whole: &Settings,
@@ -186,17 +186,17 @@ impl PipelinePlan {
         })
     }
 
-    pub(crate) const fn summary(&self) -> &RestoreSummary {
+    pub const fn summary(&self) -> &RestoreSummary {
         &self.contents.summary
     }
 
     /// Where the messages go, as the end of a sentence.
-    pub(crate) fn destination(&self) -> String {
+    pub fn destination(&self) -> String {
         self.settings.sink_facts().destination
     }
 
     /// How long the writes in flight can take after a stop.
-    pub(crate) fn write_timeout(&self) -> Duration {
+    pub fn write_timeout(&self) -> Duration {
         Replay::write_timeout(&self.settings.delivery)
     }
 
@@ -207,7 +207,7 @@ impl PipelinePlan {
     }
 
     /// Writes all messages, but begins no write once `stop` is cancelled.
-    pub(crate) async fn run(
+    pub async fn run(
         &self,
         connection: &Connection,
         progress: &dyn ProgressReporter,

@@ -4,20 +4,21 @@
 //! messages. The target may replace a lost source under the same name. Messages that an earlier run
 //! has published are skipped, so an interrupted restore can be repeated.
 
+use jetsink_base::clock::{Clock as _, SystemClock};
+use jetsink_base::error::chain;
+use jetsink_base::text::counted;
+use jetsink_jetstream::api::StreamInfo;
+use jetsink_message::envelope::{Origin, bucket_of};
+use jetsink_message::record::{Record, Template};
+use jetsink_nats::{Connection, Requests, StreamReader};
+use jetsink_sinks_nats::RestoreTarget;
+
 use super::contents::SelectedMessages;
 use super::earlier_copies::{EarlierCopies, durable_name, refuse_removed};
 use super::publisher::{MAX_IN_FLIGHT, RestorePublishError, RestorePublisher};
 use super::scan::{DestinationRequirements, scan};
 use super::{RestoreError, RestoreObstacle, RestoreSource, RestoreSummary, target};
-use crate::base::clock::{Clock as _, SystemClock};
-use crate::base::error::chain;
-use crate::base::text::counted;
-use crate::jetstream::api::StreamInfo;
-use crate::message::envelope::{Origin, bucket_of};
-use crate::message::record::{Record, Template};
-use crate::nats::{Connection, Requests, StreamReader};
-use crate::operations::progress::{PhaseGuard, ProgressReporter};
-use crate::sinks::RestoreTarget;
+use crate::progress::{PhaseGuard, ProgressReporter};
 
 /// The least overhead of a restored message in the stream: the headers that name its origin, and
 /// the server's own framing.
@@ -27,20 +28,20 @@ const PROGRESS_STEP: u64 = 256;
 
 /// Where and how to publish.
 #[derive(Clone, Debug)]
-pub(crate) struct StreamRequest {
-    pub(crate) stream: String,
-    pub(crate) subject: Template,
+pub struct StreamRequest {
+    pub stream: String,
+    pub subject: Template,
     /// `--ignore-up-to`: the target is not searched for earlier copies up to this sequence.
-    pub(crate) ignored_up_to: u64,
+    pub ignored_up_to: u64,
     /// Messages per second.
-    pub(crate) rate: Option<u32>,
+    pub rate: Option<u32>,
     /// Whether only one message is in flight at a time, so that no failure can change the order.
-    pub(crate) is_strict: bool,
+    pub is_strict: bool,
 }
 
 /// Where a pipeline that has already stored the originals should resume in the restored stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Continuation {
+pub enum Continuation {
     /// At this sequence. The stream has only restored messages before it.
     At(u64),
     /// There is no safe sequence. The stream also has `others` messages that were not restored, and
@@ -49,20 +50,20 @@ pub(crate) enum Continuation {
 }
 
 /// What a restore would publish. Nothing is published before [`run`](Self::run).
-pub(crate) struct StreamPlan {
+pub struct StreamPlan {
     request: StreamRequest,
     contents: SelectedMessages,
     target: StreamInfo,
     earlier: EarlierCopies,
     /// The consumers that get the messages; `None` if they cannot be listed.
-    pub(crate) consumers: Option<Vec<String>>,
-    pub(crate) warnings: Vec<String>,
+    pub consumers: Option<Vec<String>>,
+    pub warnings: Vec<String>,
 }
 
 impl StreamPlan {
     /// Reads the archive and the target, and collects warnings. Fails if the restore would be
     /// unsafe.
-    pub(crate) async fn new(
+    pub async fn new(
         connection: &Connection,
         source: RestoreSource,
         request: StreamRequest,
@@ -146,23 +147,23 @@ impl StreamPlan {
         })
     }
 
-    pub(crate) const fn summary(&self) -> &RestoreSummary {
+    pub const fn summary(&self) -> &RestoreSummary {
         &self.contents.summary
     }
 
     /// How many selected messages the target has already.
-    pub(crate) fn present(&self) -> u64 {
+    pub fn present(&self) -> u64 {
         self.earlier.present.len()
     }
 
     /// How many messages would be published.
-    pub(crate) fn missing(&self) -> u64 {
+    pub fn missing(&self) -> u64 {
         self.contents.summary.messages - self.present()
     }
 
     /// Returns where the source's pipelines should resume after the restore. Returns `None` if the
     /// target does not replace the source, or cannot be read.
-    pub(crate) async fn continuation(
+    pub async fn continuation(
         &self,
         connection: &Connection,
         published: u64,
@@ -183,7 +184,7 @@ impl StreamPlan {
     }
 
     /// Publishes the missing messages, and returns their number.
-    pub(crate) async fn run(
+    pub async fn run(
         &mut self,
         connection: &Connection,
         progress: &dyn ProgressReporter,

@@ -8,15 +8,16 @@ mod partitions;
 
 use std::collections::BTreeSet;
 
+use jetsink_base::subject::SubjectPattern;
+use jetsink_message::proposal::names::{is_field_name, numbered, snake_case};
+use jetsink_nats::{Connection, NatsError, stream_subjects};
+use jetsink_sinks_contract::ReadBackError;
+use jetsink_sinks_contract::sql::catalog::{ExistingTable, TableCatalog};
+use jetsink_sinks_contract::sql::features::TableFeatures;
+use jetsink_stages::transform::{DebeziumKind, DebeziumOrigin};
+
 use self::partitions::PartitionOverlap;
 use super::sample::{self, SampleRequest};
-use crate::base::subject::SubjectPattern;
-use crate::message::proposal::names::{is_field_name, numbered, snake_case};
-use crate::nats::{Connection, NatsError, stream_subjects};
-use crate::sinks::ReadBackError;
-use crate::sinks::table::catalog::{ExistingTable, TableCatalog};
-use crate::sinks::table::features::TableFeatures;
-use crate::stages::transform::{DebeziumKind, DebeziumOrigin};
 
 /// More subjects suggest that they have ids in them.
 const MAX_SUBJECTS: usize = 500;
@@ -30,7 +31,7 @@ const MAX_TABLE_BYTES: usize = 63;
 
 /// Why no subject gets a pipeline.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum TableSearchError {
+pub enum TableSearchError {
     #[error(transparent)]
     Nats(#[from] NatsError),
     #[error(transparent)]
@@ -51,7 +52,7 @@ pub(crate) enum TableSearchError {
 
 /// Why one subject gets no pipeline.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum SubjectExclusion {
+pub enum SubjectExclusion {
     #[error("no filter can select only this subject")]
     NotLiteral,
     #[error("it has Debezium's {0}")]
@@ -90,52 +91,52 @@ impl SubjectExclusion {
 
 /// The selected subjects that have messages.
 #[derive(Default)]
-pub(crate) struct Subjects {
-    pub(crate) uncovered: BTreeSet<String>,
+pub struct Subjects {
+    pub uncovered: BTreeSet<String>,
     /// How many have a file.
-    pub(crate) covered: usize,
+    pub covered: usize,
 }
 
 /// A subject and its table.
-pub(crate) struct SubjectTable {
-    pub(crate) subject: String,
-    pub(crate) name: String,
+pub struct SubjectTable {
+    pub subject: String,
+    pub name: String,
     /// `None` if jetsink will create the table.
     pub(crate) existing: Option<ExistingTable>,
     /// `None` for plain events.
-    pub(crate) debezium: Option<DebeziumKind>,
+    pub debezium: Option<DebeziumKind>,
     pub(crate) origin: DebeziumOrigin,
-    pub(crate) is_replica: bool,
+    pub is_replica: bool,
     pub(crate) features: TableFeatures,
     /// The table has no primary key, so `existing` has its only unique index in that place.
     pub(crate) has_unique_key: bool,
 }
 
 #[derive(Default)]
-pub(crate) struct SubjectTables {
-    pub(crate) found: Vec<SubjectTable>,
-    pub(crate) left_out: Vec<(String, SubjectExclusion)>,
+pub struct SubjectTables {
+    pub found: Vec<SubjectTable>,
+    pub left_out: Vec<(String, SubjectExclusion)>,
 }
 
 /// A stream, and the database for its subjects.
-pub(crate) struct TableSearch<'a> {
-    pub(crate) connection: &'a Connection,
-    pub(crate) stream: &'a str,
+pub struct TableSearch<'a> {
+    pub connection: &'a Connection,
+    pub stream: &'a str,
     /// The subjects in the stream's configuration.
-    pub(crate) captured: &'a [String],
-    pub(crate) catalog: &'a dyn TableCatalog,
+    pub captured: &'a [String],
+    pub catalog: &'a dyn TableCatalog,
     /// The name of each table, with `*` for the part that comes from the subject.
-    pub(crate) pattern: &'a str,
+    pub pattern: &'a str,
     /// The tables that have a pipeline already.
-    pub(crate) taken: &'a [String],
+    pub taken: &'a [String],
     /// The flag `--replica`. Without it, the tables of Debezium's events are replicas.
-    pub(crate) replica: Option<bool>,
+    pub replica: Option<bool>,
 }
 
 impl TableSearch<'_> {
     /// Returns the subjects that match a filter, or all without filters. `covering` are the filters
     /// of the existing files.
-    pub(crate) async fn subjects(
+    pub async fn subjects(
         &self,
         filters: &[String],
         covering: &[SubjectPattern],
@@ -171,7 +172,7 @@ impl TableSearch<'_> {
     }
 
     /// Assigns each subject its own table, or a reason why it is left out.
-    pub(crate) async fn tables(
+    pub async fn tables(
         &self,
         subjects: BTreeSet<String>,
     ) -> Result<SubjectTables, TableSearchError> {
@@ -232,7 +233,7 @@ impl TableSearch<'_> {
     /// Fails if a foreign key passes deletes from one of the `mirrors`, the tables that get change
     /// events, on to another table with a pipeline. Only pairs with one of the `new` tables are
     /// checked.
-    pub(crate) async fn refuse_cascades(
+    pub async fn refuse_cascades(
         &self,
         mirrors: &[String],
         new: &[String],
@@ -441,7 +442,7 @@ fn telling_part<'a>(subject: &'a str, captured: &[String]) -> &'a str {
 }
 
 /// Whether a token of the subject is probably data, such as a number or a UUID.
-pub(crate) fn has_id(subject: &str) -> bool {
+pub fn has_id(subject: &str) -> bool {
     !subject.split('.').all(is_field_name)
 }
 

@@ -3,13 +3,14 @@
 //! Debezium's snapshot has their rows twice, under the subjects of both sides. Later changes come
 //! under only one side, and the other side's pipeline would overwrite them with the snapshot.
 
+use jetsink_nats::{ApiError, NatsError, StreamReader};
+use jetsink_stages::transform::DebeziumOrigin;
+
 use super::{SubjectExclusion, SubjectTables, TableSearch, TableSearchError};
-use crate::nats::{ApiError, NatsError, StreamReader};
-use crate::stages::transform::DebeziumOrigin;
 
 /// Why a table gets no pipeline. Each variant names the table that has the same rows.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum PartitionOverlap {
+pub enum PartitionOverlap {
     #[error(
         "through partitioning, its table shares rows with {0}, which has a pipeline; if the changes \
          come on this subject, add .off to the name of that pipeline's file, and repeat this command"
@@ -51,7 +52,7 @@ enum CandidateState {
 impl TableSearch<'_> {
     /// Leaves out the subjects whose rows another subject has too. `running` are the tables that
     /// this stream's pipelines already write.
-    pub(crate) async fn leave_out_overlaps(
+    pub async fn leave_out_overlaps(
         &self,
         tables: &mut SubjectTables,
         running: &[&str],

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::base::json::{self, Members};
-use crate::base::text;
-use crate::message::envelope::Headers;
-use crate::message::record::{JsonBody, child_path};
+use jetsink_base::json::{self, Members};
+use jetsink_base::text;
+use jetsink_message::envelope::Headers;
+use jetsink_message::record::{JsonBody, child_path};
 
 const MAX_FIELDS: usize = 2000;
 const MAX_PATH_BYTES: usize = 200;

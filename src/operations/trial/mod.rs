@@ -14,21 +14,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
+use jetsink_base::error::chain;
+use jetsink_base::text::counted;
+use jetsink_config::Settings;
+use jetsink_delivery::Rejection;
+use jetsink_diagnostics::{Code, Finding, LEDGER_STEPS};
+use jetsink_disposition::Refusal;
+use jetsink_message::envelope::{Envelope, SourceNames};
+use jetsink_message::record::Record;
+use jetsink_nats::Connection;
+use jetsink_sinks_contract::{RowCheck, TableOutline};
+use jetsink_stages::GateError;
+use jetsink_stages::watch::{MatchKind, MatchReport, SubjectRule, subject_rules};
+
 use self::fields::SampledPaths;
 use super::preview::{PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck};
 use super::sample::{self, SampleRequest};
-use crate::base::error::chain;
-use crate::base::text::counted;
-use crate::config::Settings;
-use crate::delivery::Rejection;
-use crate::diagnostics::{Code, Finding, LEDGER_STEPS};
-use crate::disposition::Refusal;
-use crate::message::envelope::{Envelope, SourceNames};
-use crate::message::record::Record;
-use crate::nats::Connection;
-use crate::sinks::{RowCheck, TableOutline};
-use crate::stages::GateError;
-use crate::stages::watch::{MatchKind, MatchReport, SubjectRule, subject_rules};
 
 /// The stages count path matches exactly only for their first messages. The sample stays below that
 /// limit.
@@ -38,7 +39,7 @@ const SAMPLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Previews recent messages that match `filters`, and returns the findings. `tables` checks their
 /// rows against the tables in the database.
-pub(crate) async fn run(
+pub async fn run(
     connection: &Connection,
     settings: &Settings,
     filters: Vec<String>,

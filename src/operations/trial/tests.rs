@@ -1,8 +1,9 @@
 use std::path::Path;
 
+use jetsink_config::{self as config, Environment};
+use jetsink_message::envelope::builder::envelope;
+
 use super::*;
-use crate::config::{self, Environment};
-use crate::testing::builders::envelope;
 
 const CONFIGURATION: &str = r#"
     nats.servers = ["nats://127.0.0.1:1"]

@@ -5,25 +5,25 @@ mod stream_ends;
 
 use std::sync::Arc;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_jetstream::api::{StreamInfo, StreamSnapshot};
+use jetsink_jetstream::watch::removed_before_first_delivery;
+use jetsink_message::envelope::Identity;
+use jetsink_nats::{BoundConsumer, NatsError};
+use jetsink_runner::BackfillEnd;
+use jetsink_telemetry::{MessageTotals, Metrics};
 use parking_lot::Mutex;
 use tracing::info;
 
 use self::range::Range;
-pub(crate) use self::stream_ends::StreamEnds;
-use crate::base::clock::Timestamp;
-use crate::jetstream::api::{StreamInfo, StreamSnapshot};
-use crate::jetstream::watch::removed_before_first_delivery;
-use crate::message::envelope::Identity;
-use crate::nats::{BoundConsumer, NatsError};
-use crate::runner::BackfillEnd;
-use crate::telemetry::{MessageTotals, Metrics};
+pub use self::stream_ends::StreamEnds;
 
 /// The maximum number of warnings in the summary. The log has the others.
 const MAX_WARNINGS: usize = 10;
 
 /// Where a backfill ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Until {
+pub enum Until {
     /// With the last message that the stream has at the start.
     End,
     /// With this stream sequence.
@@ -34,7 +34,7 @@ pub(crate) enum Until {
 
 /// How far a backfill has come.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Outcome {
+pub enum Outcome {
     /// Messages of the range are not settled.
     #[default]
     Incomplete,
@@ -52,30 +52,30 @@ pub(crate) enum Outcome {
 
 /// The figures of a backfill, for this process.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Report {
-    pub(crate) outcome: Outcome,
+pub struct Report {
+    pub outcome: Outcome,
     /// The stream sequence of the last message of the range. `None` if the range is empty.
-    pub(crate) last: Option<u64>,
+    pub last: Option<u64>,
     /// About how many messages the range has.
-    pub(crate) expected: Option<u64>,
-    pub(crate) totals: MessageTotals,
+    pub expected: Option<u64>,
+    pub totals: MessageTotals,
     /// Messages after the range that arrived, and were given back.
-    pub(crate) given_back: usize,
+    pub given_back: usize,
     /// The sink has refused messages beyond `delivery.give_up_after`, and stored none since.
-    pub(crate) has_given_up: bool,
+    pub has_given_up: bool,
     /// The messages that the stream has certainly removed before jetsink read them.
-    pub(crate) lost: u64,
+    pub lost: u64,
     /// Whether the stream has removed unread messages that the sink may have needed.
-    pub(crate) may_have_lost: bool,
+    pub may_have_lost: bool,
     /// The messages that the stream has removed after jetsink read them, and before they were stored.
-    pub(crate) lost_in_flight: u64,
+    pub lost_in_flight: u64,
     /// The delivered messages that stay unsettled in a stream whose limits can remove them.
-    pub(crate) at_risk: u64,
+    pub at_risk: u64,
 }
 
 /// A backfill. The pipeline has one clone, and whoever shows the progress has another.
 #[derive(Clone, Debug)]
-pub(crate) struct Backfill {
+pub struct Backfill {
     until: Until,
     ends: StreamEnds,
     is_attended: bool,
@@ -100,7 +100,7 @@ struct Shared {
 }
 
 impl Backfill {
-    pub(crate) fn new(until: Until, ends: StreamEnds, is_attended: bool) -> Self {
+    pub fn new(until: Until, ends: StreamEnds, is_attended: bool) -> Self {
         Self {
             until,
             ends,
@@ -115,7 +115,7 @@ impl Backfill {
     }
 
     /// Why the sink has not opened.
-    pub(crate) fn closed_sink(&self) -> Option<String> {
+    pub fn closed_sink(&self) -> Option<String> {
         self.shared.lock().closed_sink.clone()
     }
 
@@ -124,7 +124,7 @@ impl Backfill {
     }
 
     /// `None` until the durable is bound and the range is known.
-    pub(crate) fn report(&self) -> Option<Report> {
+    pub fn report(&self) -> Option<Report> {
         let shared = self.shared.lock();
         let (range, metrics) = shared.progress.as_ref()?;
         Some(Report {
@@ -142,12 +142,12 @@ impl Backfill {
     }
 
     /// Why the destination may not have what the user expects, even if the backfill is complete.
-    pub(crate) fn warnings(&self) -> Vec<String> {
+    pub fn warnings(&self) -> Vec<String> {
         self.shared.lock().warnings.clone()
     }
 
     /// Advice that the log has only as information, which a terminal does not show.
-    pub(crate) fn hint(&self) -> Option<String> {
+    pub fn hint(&self) -> Option<String> {
         self.shared.lock().hint.clone()
     }
 

@@ -1,8 +1,9 @@
 //! Finds the messages that a backfill has to settle.
 
+use jetsink_message::envelope::Identity;
+use jetsink_nats::{ApiError, BoundConsumer, NatsError, StreamReader};
+
 use super::{StreamEnds, Until};
-use crate::message::envelope::Identity;
-use crate::nats::{ApiError, BoundConsumer, NatsError, StreamReader};
 
 /// What a durable has not settled of the messages up to the end of a backfill.
 #[derive(Clone, Copy, Debug)]

@@ -4,13 +4,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use jetsink_jetstream::api::StreamInfo;
 use parking_lot::Mutex;
-
-use crate::jetstream::api::StreamInfo;
 
 /// The last sequence of each stream of some servers, as the first backfill has found it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct StreamEnds {
+pub struct StreamEnds {
     /// The key is the name and the creation time, since accounts can have streams of the same name.
     sequences: Arc<Mutex<BTreeMap<(String, String), u64>>>,
 }

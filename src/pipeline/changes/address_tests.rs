@@ -27,77 +27,65 @@ fn each_address_has_the_digest_that_0_10_0_has_stored() {
             "44cb",
             "type = 'nats', nats = { stream = 'T', subject = 'b', context = 'far' }",
         ),
-        #[cfg(feature = "elasticsearch")]
         (
             "0f33",
             "type = 'elasticsearch', elasticsearch = { url = 'https://u:p@a.test/x', index = 'i' }",
         ),
-        #[cfg(feature = "elasticsearch")]
         (
             "73f7",
             "type = 'elasticsearch', elasticsearch = { url_env = 'UNSET_URL', index = 'i' }",
         ),
-        #[cfg(feature = "elasticsearch")]
         (
             "0d0a",
             "type = 'elasticsearch', elasticsearch = { url_file = '/no/url', index = 'i' }",
         ),
-        #[cfg(feature = "elasticsearch")]
         (
             "14a3",
             "type = 'elasticsearch', elasticsearch = { cloud_id = 'n:YS50ZXN0JGIkYw==', index = 'i' }",
         ),
-        #[cfg(feature = "clickhouse")]
         (
             "1ba4",
             "type = 'clickhouse', clickhouse = { url = 'http://u:p@a.test:8123/d', table = 't' }",
         ),
-        #[cfg(feature = "http")]
         (
             "8d31",
             "type = 'http', http.url = 'https://a.test/x?b=1&a=2'",
         ),
-        #[cfg(feature = "mqtt")]
         (
             "6c81",
             "type = 'mqtt', mqtt = { url = 'mqtt://a.test', topic = 't', client_id = 'c' }",
         ),
-        #[cfg(feature = "mysql")]
         (
             "e245",
             "type = 'mysql', mysql = { url = 'mysql://u:p@a.test/d', table = 't' }",
         ),
-        #[cfg(feature = "postgres")]
         (
             "4c3e",
             "type = 'postgres', postgres = { url = 'postgres://u:p@a.test/d', table = 't' }",
         ),
-        #[cfg(feature = "sqlite")]
         (
             "bde6",
             "type = 'sqlite', sqlite = { path = '/a.db', table = 't' }",
         ),
-        #[cfg(feature = "object_store")]
         (
             "9d11",
             "type = 'object_store', object_store.url = 's3://b/p'",
         ),
-        #[cfg(feature = "object_store")]
         (
             "e5cc",
             "type = 'object_store', object_store = { url = 's3://b/p', format = 'parquet' }",
         ),
-        #[cfg(feature = "iceberg")]
+        #[cfg(feature = "_full-tests")]
         (
             "d173",
             "type = 'iceberg', iceberg = { catalog = 'https://u:p@a.test/c', table = 'n.t' }",
         ),
-        #[cfg(feature = "iceberg")]
+        #[cfg(feature = "_full-tests")]
         (
             "acae",
             "type = 'iceberg', iceberg = { catalog = 'sqlite:/a/c.db', table = 'n.t' }",
         ),
-        #[cfg(feature = "kafka")]
+        #[cfg(feature = "_full-tests")]
         (
             "3eb7",
             "type = 'kafka', kafka = { brokers = 'a.test:9092,b.test:9092', topic = 't' }",
@@ -119,7 +107,7 @@ fn the_wording_of_a_destination_decides_nothing() {
     assert!(!recorded.is_shared_with(&other));
 }
 
-#[cfg(feature = "kafka")]
+#[cfg(feature = "_full-tests")]
 #[test]
 fn a_kafka_topic_is_shared_only_with_a_common_broker() {
     let topic_at = |brokers: &str| {
@@ -147,7 +135,6 @@ fn a_kafka_topic_is_shared_only_with_a_common_broker() {
     }
 }
 
-#[cfg(feature = "object_store")]
 #[test]
 fn another_format_is_recognized_only_in_the_same_directory_of_a_bucket() {
     let parquet = settings(

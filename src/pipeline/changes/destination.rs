@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use jetsink_base::mount::mount_point_of;
+use jetsink_base::text::{on_one_line, short_digest};
+use jetsink_config::{self as config, Environment, Settings};
+use jetsink_sinks_contract::{DestinationKind, SinkAddress, SinkFacts};
 use serde::{Deserialize, Serialize};
 
 use super::harm::{Harm, HarmKind};
 use super::record::PipelineRecord;
-use crate::base::mount::mount_point_of;
-use crate::base::text::{on_one_line, short_digest};
-use crate::config::{self, Environment, Settings};
-use crate::sinks::{DestinationKind, SinkAddress, SinkFacts};
 
 /// An address can have a secret. So short a digest notices a change, but confirms no guess.
 const DIGEST_BYTES: usize = 2;
@@ -20,10 +20,10 @@ const PLACE_DIGEST_BYTES: usize = 3;
 /// Where a pipeline writes. If each daemon has its own destination, it has only the mount point.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct DestinationRecord {
+pub struct DestinationRecord {
     /// As the log shows it. Only for messages, since its wording can change.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) destination: Option<String>,
+    pub destination: Option<String>,
     /// A digest of the whole address.
     #[serde(skip_serializing_if = "Option::is_none")]
     address: Option<String>,

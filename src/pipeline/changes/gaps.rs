@@ -1,10 +1,11 @@
 //! Subjects that have no rule, although other subjects are hidden or encrypted.
 
+use jetsink_base::text::on_one_line;
+use jetsink_config::Settings;
+use jetsink_stages::coverage::{RuleCoverage, Section};
+use jetsink_stages::watch::ReachableSubjects;
+
 use super::harm::{Harm, HarmKind};
-use crate::base::text::on_one_line;
-use crate::config::Settings;
-use crate::stages::coverage::{RuleCoverage, Section};
-use crate::stages::watch::ReachableSubjects;
 
 /// The sections with such a gap that `consumer.accept` does not permit.
 #[derive(Clone, Debug, Default)]

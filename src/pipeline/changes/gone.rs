@@ -3,21 +3,24 @@
 
 use std::path::Path;
 
+use jetsink_base::mount::is_mount_point;
+use jetsink_base::subject::without_partition;
+use jetsink_base::text::on_one_line;
+use jetsink_config::Settings;
+use jetsink_delivery::BoxFuture;
+use jetsink_jetstream::api::{ConsumerInfo, StreamInfo};
+use jetsink_jetstream::preflight::refill_advice;
+use jetsink_nats::{Connection, ConsumerSettings};
+use jetsink_sinks_contract::DestinationKind;
+use jetsink_sinks_kit::disk::is_unused;
+
 use super::harm::{Harm, HarmKind};
 use super::mark;
 use super::review::Review;
-use crate::base::mount::is_mount_point;
-use crate::base::subject::without_partition;
-use crate::base::text::on_one_line;
-use crate::config::Settings;
-use crate::delivery::BoxFuture;
-use crate::jetstream::api::{ConsumerInfo, StreamInfo};
-use crate::jetstream::preflight::refill_advice;
-use crate::nats::{Connection, ConsumerSettings};
 
 /// Finds out whether a ledger lacks acknowledged messages. The daemon supplies it, since audits
 /// belong to a higher layer.
-pub(crate) type LedgerAudit = for<'a> fn(
+pub type LedgerAudit = for<'a> fn(
     &'a Settings,
     &'a Connection,
     &'a StreamInfo,
@@ -47,7 +50,7 @@ impl Review<'_> {
         // A link can lead there from a path that does not show the mount point.
         let is_below = path.starts_with(mount) || self.current.target.is_shared_with(&recorded);
         let is_gone =
-            is_below && !is_mount_point(mount) && self.settings.sink_facts().kind.is_unused_path();
+            is_below && !is_mount_point(mount) && is_unused_path(&self.settings.sink_facts().kind);
         is_gone.then(|| Harm {
             kind: HarmKind::DiskMissing,
             mark: recorded.moves.to_string(),
@@ -130,5 +133,13 @@ pub(super) fn durable_ahead(consumer: &ConsumerSettings, position: u64) -> Harm 
         remedy: "create the durable again with a start time before the loss \
                  (docs/guides/troubleshooting.md#the-durable-is-ahead-of-its-stream)"
             .to_owned(),
+    }
+}
+
+/// Whether nothing was ever written at the local path.
+fn is_unused_path(destination: &DestinationKind) -> bool {
+    match destination.directory() {
+        Some(directory) => is_unused(directory),
+        None => destination.local_path().is_some_and(|file| !file.exists()),
     }
 }

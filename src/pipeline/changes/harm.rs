@@ -4,15 +4,15 @@
 
 use std::fmt;
 
-use crate::base::text::short_digest;
-use crate::config::{Settings, accept_flag};
-use crate::diagnostics::{Code, Finding};
-use crate::nats::{ConsumerSettings, NatsError};
+use jetsink_base::text::short_digest;
+use jetsink_config::{Settings, accept_flag};
+use jetsink_diagnostics::{Code, Finding};
+use jetsink_nats::{ConsumerSettings, NatsError};
 
 const TOKEN_DIGEST_BYTES: usize = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum HarmKind {
+pub enum HarmKind {
     MaskLost,
     EncryptionLost,
     SignaturesLost,
@@ -101,13 +101,13 @@ impl HarmKind {
 
 /// Something that the pipeline would lose, repeat or expose.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Harm {
-    pub(crate) kind: HarmKind,
+pub struct Harm {
+    pub kind: HarmKind,
     /// Tells this harm from others of its kind. It has no path, host or moving position, so that
     /// each machine finds the same token.
-    pub(crate) mark: String,
-    pub(crate) seen: String,
-    pub(crate) remedy: String,
+    pub mark: String,
+    pub seen: String,
+    pub remedy: String,
 }
 
 impl Harm {
@@ -155,7 +155,7 @@ pub(super) fn without_partition_number<'a>(
 
 /// The harms that the settings do not accept. There is at least one.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Refusal {
+pub struct Refusal {
     harms: Vec<Harm>,
     /// Sentences about the messages that wait in the stream.
     notes: Vec<String>,
@@ -166,7 +166,7 @@ pub(crate) struct Refusal {
 impl Refusal {
     /// # Errors
     /// `consumer.accept` lacks the token of one of the `harms`.
-    pub(crate) fn unless_accepted(mut harms: Vec<Harm>, settings: &Settings) -> Result<(), Self> {
+    pub fn unless_accepted(mut harms: Vec<Harm>, settings: &Settings) -> Result<(), Self> {
         let consumer = &settings.consumer;
         harms.retain(|harm| !harm.is_accepted(consumer));
         if harms.is_empty() {
@@ -199,7 +199,7 @@ impl Refusal {
     }
 
     /// The code of the first harm.
-    pub(crate) fn code(&self) -> Code {
+    pub fn code(&self) -> Code {
         let first = self.harms.first();
         first.map_or(Code::PipelineChanged, |harm| harm.kind.names().1)
     }
@@ -217,7 +217,7 @@ impl Refusal {
     }
 
     /// For a log or a status, which have one line for each event.
-    pub(crate) fn on_one_line(&self) -> String {
+    pub fn on_one_line(&self) -> String {
         let text = self.to_string();
         let text = text.replace(":\n  ", ": ").replace(".\n", ". ");
         text.replace("\n  ", "; ").replace('\n', "; ")

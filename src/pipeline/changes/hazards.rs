@@ -1,9 +1,10 @@
 //! Words the harms that a sink finds in its destination.
 
+use jetsink_base::text::on_one_line;
+use jetsink_sinks_contract::hazard::Hazard;
+
 use super::harm::{Harm, HarmKind};
 use super::review::Review;
-use crate::base::text::on_one_line;
-use crate::sinks::hazard::Hazard;
 
 impl Review<'_> {
     /// The harms that the destination proves. If it is down, the review notes that outage.

@@ -4,31 +4,30 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::activity::QuietSleep;
+use jetsink_config::Settings;
+use jetsink_delivery::Received;
+use jetsink_jetstream::api::ConsumerInfo;
+use jetsink_nats::{ApiError, BoundConsumer, ConsumerNotes, MetadataError};
+use jetsink_stages::Gate;
+use jetsink_telemetry::{Health, Metrics};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tracing::{debug, warn};
 
 use super::gaps::Gaps;
 use super::harm::Refusal;
-use super::letters;
-use super::losses;
 use super::mark::{self, UsedDurable};
 use super::record::PipelineRecord;
 use super::review::{Review, find_advisory_reader};
 use super::update::{note_failure, store_record};
-use crate::base::activity::QuietSleep;
-use crate::config::Settings;
-use crate::delivery::Received;
-use crate::jetstream::api::ConsumerInfo;
-use crate::nats::{ApiError, BoundConsumer, ConsumerNotes, MetadataError};
-use crate::stages::Gate;
-use crate::telemetry::{Health, Metrics};
+use super::{letters, losses};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The record of one pipeline, over all its bindings and reloads.
 #[derive(Debug)]
-pub(in crate::pipeline) struct RecordKeeper {
+pub(crate) struct RecordKeeper {
     state: Mutex<State>,
     reloaded: Notify,
     gate: Arc<Gate>,
@@ -63,7 +62,7 @@ struct State {
 }
 
 impl RecordKeeper {
-    pub(in crate::pipeline) fn new(
+    pub(crate) fn new(
         settings: &Settings,
         gate: Arc<Gate>,
         metrics: Arc<Metrics>,
@@ -94,7 +93,7 @@ impl RecordKeeper {
 
     /// The record for a durable that is created now. After the start, that durable replaces another,
     /// and inherits its record.
-    pub(in crate::pipeline) fn encoded(&self, is_start: bool) -> String {
+    pub(crate) fn encoded(&self, is_start: bool) -> String {
         let state = self.state.lock();
         let inherited = state.at_server.as_ref().filter(|_| !is_start);
         inherited.unwrap_or(&state.current).encode()
@@ -135,10 +134,7 @@ impl RecordKeeper {
     ///
     /// # Errors
     /// The pipeline would lose something of the record that the durable has at its first binding.
-    pub(in crate::pipeline) fn check_first_binding(
-        &self,
-        durable: &ConsumerInfo,
-    ) -> Result<(), Refusal> {
+    pub(crate) fn check_first_binding(&self, durable: &ConsumerInfo) -> Result<(), Refusal> {
         let recorded = PipelineRecord::read(durable).filter(|_| !durable.is_unused());
         let (settings, current, _) = self.in_effect();
         let reach = self.gate.reach();
@@ -151,7 +147,7 @@ impl RecordKeeper {
     ///
     /// # Errors
     /// The `new` settings would lose something of the record, or of the rules in effect if there is none.
-    pub(in crate::pipeline) fn check_reload(&self, new: &Settings) -> Result<(), Refusal> {
+    pub(crate) fn check_reload(&self, new: &Settings) -> Result<(), Refusal> {
         let (old, confirmed) = {
             let state = self.state.lock();
             (Arc::clone(&state.settings), state.confirmed.clone())
@@ -180,7 +176,7 @@ impl RecordKeeper {
     }
 
     /// Takes over settings that differ only in their rules. It blocks.
-    pub(in crate::pipeline) fn note_reload(&self, new: &Settings) {
+    pub(crate) fn note_reload(&self, new: &Settings) {
         let mut current = PipelineRecord::of_writer(new);
         let mut state = self.state.lock();
         current.target.moves = state.current.target.moves;
@@ -195,7 +191,7 @@ impl RecordKeeper {
     }
 
     /// The position of the first message that matches no rule, if the rules have a gap.
-    pub(in crate::pipeline) fn find_unprotected(&self, deliveries: &[Received]) -> Option<usize> {
+    pub(crate) fn find_unprotected(&self, deliveries: &[Received]) -> Option<usize> {
         let mut state = self.state.lock();
         if state.gaps.is_empty() {
             return None;
@@ -213,7 +209,7 @@ impl RecordKeeper {
     }
 
     /// Notes that the durable is ahead of its stream. Returns whether the pipeline must hold.
-    pub(in crate::pipeline) fn note_ahead(&self, position: u64) -> bool {
+    pub(crate) fn note_ahead(&self, position: u64) -> bool {
         let mut state = self.state.lock();
         state.ahead_at = Some(position);
         let consumer = &state.settings.consumer;
@@ -227,7 +223,7 @@ impl RecordKeeper {
     }
 
     /// Updates the record whenever that is due, until it is dropped. The pipeline never waits for it.
-    pub(in crate::pipeline) async fn keep_current(self: Arc<Self>, bound: BoundConsumer) {
+    pub(crate) async fn keep_current(self: Arc<Self>, bound: BoundConsumer) {
         loop {
             let is_done = Box::pin(self.update_if_due(&bound)).await;
             let activity = self.health.activity();
@@ -245,7 +241,7 @@ impl RecordKeeper {
 
     /// Does what a stored message, or a durable that is new, has made due. Returns false if a later try
     /// can do better.
-    pub(in crate::pipeline) async fn update_if_due(&self, bound: &BoundConsumer) -> bool {
+    pub(crate) async fn update_if_due(&self, bound: &BoundConsumer) -> bool {
         let stored = self.metrics.messages_committed.value();
         let (pending_since, is_new, needs_mark) = {
             let state = self.state.lock();

@@ -3,11 +3,12 @@
 //! A letter with the payload shows what the transform hides, and one without it can lose the only
 //! copy of a message. So neither is a default.
 
+use jetsink_config::Settings;
+use jetsink_stages::protection::Protection;
+
 use super::gaps::Gaps;
 use super::harm::{Harm, HarmKind};
 use super::losses::{clause, describe_hidden, of_dropped_rules};
-use crate::config::Settings;
-use crate::stages::protection::Protection;
 
 /// These harms concern only a command that publishes dead letters.
 pub(super) fn harms(settings: &Settings) -> Vec<Harm> {
@@ -25,7 +26,7 @@ fn undecided_payload(settings: &Settings) -> Option<Harm> {
         return None;
     }
     // The stream's subjects do not count, so that a check without a server agrees with the start.
-    let reach = crate::pipeline::reach(settings, None, None);
+    let reach = crate::reach(settings, None, None);
     let needs_encryption_rule = Gaps::of(settings).needs_encryption_rule(&reach);
     let shown =
         Protection::of(&settings.gate).hidden_in_plain_payloads(&reach, needs_encryption_rule);
@@ -53,8 +54,9 @@ fn undecided_payload(settings: &Settings) -> Option<Harm> {
 mod tests {
     use std::path::Path;
 
+    use jetsink_config::{self as config, Environment};
+
     use super::super::check_letters;
-    use crate::config::{self, Environment};
 
     const MASK: &str = "transform.rules = [{ mask = ['payload.email'] }]";
     const MASK_EU: &str = "transform.rules = [{ subject = 'a.eu', mask = ['payload.email'] }, {}]";

@@ -1,13 +1,14 @@
 //! Compares a pipeline with a record, and words what the pipeline would lose. Does no I/O.
 
+use jetsink_base::subject::SubjectPattern;
+use jetsink_base::text::{on_one_line, shell_word};
+use jetsink_config::{DroppedRules, Settings};
+use jetsink_stages::protection::{HiddenValue, ProtectedValues, Protection};
+use jetsink_stages::watch::ReachableSubjects;
+
 use super::destination::{differ, other_directory};
 use super::harm::{Harm, HarmKind};
 use super::record::PipelineRecord;
-use crate::base::subject::SubjectPattern;
-use crate::base::text::{on_one_line, shell_word};
-use crate::config::{DroppedRules, Settings};
-use crate::stages::protection::{HiddenValue, ProtectedValues, Protection};
-use crate::stages::watch::ReachableSubjects;
 
 const MAX_NAMED: usize = 10;
 
@@ -141,7 +142,7 @@ pub(super) fn of_rules(settings: &Settings) -> Vec<Harm> {
 }
 
 fn of_skipped_masks(settings: &Settings) -> Vec<Harm> {
-    let reachable = crate::pipeline::reach(settings, None, None).patterns();
+    let reachable = crate::reach(settings, None, None).patterns();
     let mut harms = Vec::new();
     for skipped in settings.gate.transform.skipped_masks() {
         let ((first, subject), (later, later_subject)) = (skipped.first, skipped.later);
@@ -191,8 +192,8 @@ pub(super) fn of_dropped_rules(dropped: &DroppedRules) -> Harm {
 }
 
 /// What `wanted` hides, encrypts or checks, and `actual` does not.
-pub(crate) fn lost_protection(wanted: &Settings, actual: &Settings) -> Option<String> {
-    let reach = crate::pipeline::reach(actual, None, None);
+pub fn lost_protection(wanted: &Settings, actual: &Settings) -> Option<String> {
+    let reach = crate::reach(actual, None, None);
     let exposed = Protection::of(&wanted.gate).exposed_by(&Protection::of(&actual.gate), &reach);
     let clauses: Vec<_> = exposures(&exposed)
         .into_iter()
@@ -262,7 +263,7 @@ pub(super) fn clause(loss: &str, mut names: Vec<String>) -> String {
 }
 
 /// Each hidden value, such as `payload.email on orders.eu`.
-pub(crate) fn describe_hidden(values: &ProtectedValues) -> Vec<String> {
+pub fn describe_hidden(values: &ProtectedValues) -> Vec<String> {
     let describe = |(value, subjects): (&HiddenValue, &Vec<SubjectPattern>)| {
         let value = match value {
             HiddenValue::Path(path) => path.clone(),
@@ -278,7 +279,7 @@ pub(crate) fn describe_hidden(values: &ProtectedValues) -> Vec<String> {
     values.hidden.iter().map(describe).collect()
 }
 
-pub(crate) fn describe_subjects(subjects: &[SubjectPattern]) -> Vec<String> {
+pub fn describe_subjects(subjects: &[SubjectPattern]) -> Vec<String> {
     if subjects == [SubjectPattern::everything()] {
         return vec!["all subjects".to_owned()];
     }

@@ -1,10 +1,11 @@
 //! The mirrors of a key-value bucket that would keep keys which the bucket no longer has.
 
+use jetsink_config::Settings;
+use jetsink_message::envelope::bucket_of;
+use jetsink_sinks_contract::deletes::BucketDeletes;
+
 use super::harm::{Harm, HarmKind};
 use super::review::Review;
-use crate::config::Settings;
-use crate::message::envelope::bucket_of;
-use crate::sinks::deletes::BucketDeletes;
 
 /// The harm, if the settings alone prove it.
 pub(super) fn of_file(settings: &Settings) -> Option<Harm> {
@@ -74,18 +75,13 @@ fn unknown_key(settings: &Settings) -> Option<Harm> {
     })
 }
 
-#[cfg(all(
-    feature = "elasticsearch",
-    feature = "http",
-    feature = "mqtt",
-    feature = "sqlite"
-))]
 #[cfg(test)]
 mod tests {
     use std::path::Path;
 
+    use jetsink_config::{self as config, Environment};
+
     use super::*;
-    use crate::config::{self, Environment};
 
     /// The setting that is refused.
     fn refused(stream: &str, sink: &str, lines: &str) -> Option<String> {

@@ -1,7 +1,7 @@
 //! Marks on a pipeline's consumers that outlast its processes.
 
-use crate::base::clock::Timestamp;
-use crate::jetstream::api::{ConsumerConfig, ConsumerInfo, StreamInfo, nanoseconds};
+use jetsink_base::clock::Timestamp;
+use jetsink_jetstream::api::{ConsumerConfig, ConsumerInfo, StreamInfo, nanoseconds};
 
 const STREAM_KEY: &str = "jetsink.stream_created";
 const DURABLE_KEY: &str = "jetsink.durable_created";

@@ -1,16 +1,17 @@
 //! Refuses a line or a file that cannot mean what was typed, and tells how the corrected one keeps the
 //! position. No token accepts these harms. Does no I/O, apart from reading a URL from its secret.
 
+use jetsink_base::derived_durable::position_advice;
+use jetsink_base::text::on_one_line;
+use jetsink_config::Settings;
+use jetsink_sinks_contract::misreading::{Corrected, KeyValue, Misreading};
+use jetsink_stages::watch::ReachableSubjects;
+
 use super::destination::other_destination;
 use super::harm::{Harm, HarmKind};
 use super::losses::of_safeguards;
 use super::record::PipelineRecord;
 use super::review::Review;
-use crate::base::derived_durable::position_advice;
-use crate::base::text::on_one_line;
-use crate::config::Settings;
-use crate::sinks::misreading::{Corrected, KeyValue, Misreading};
-use crate::stages::watch::ReachableSubjects;
 
 /// The harms for a caller that knows nothing of the durable. `reach` is `None` if it does not know
 /// the stream either.
@@ -111,7 +112,7 @@ fn masked_key(
     reach: Option<&ReachableSubjects>,
 ) -> Option<Harm> {
     let subjects = reach.map_or_else(
-        || crate::pipeline::reach(settings, None, None).patterns(),
+        || crate::reach(settings, None, None).patterns(),
         ReachableSubjects::patterns,
     );
     let rules = settings.gate.transform.rules_masking(path, &subjects);
@@ -136,12 +137,6 @@ const fn harm(seen: String, remedy: String) -> Harm {
     }
 }
 
-#[cfg(all(
-    feature = "elasticsearch",
-    feature = "http",
-    feature = "kafka",
-    feature = "mqtt",
-    feature = "sqlite"
-))]
+#[cfg(feature = "_full-tests")]
 #[cfg(test)]
 mod tests;

@@ -48,26 +48,27 @@ mod wrong_rows;
 
 use std::path::Path;
 
+use jetsink_base::subject::SubjectPattern;
+use jetsink_config::Settings;
+use jetsink_diagnostics::Finding;
+use jetsink_jetstream::api::StreamInfo;
+use jetsink_nats::{BindMode, Connection, ConsumerSettings, MetadataError};
+use jetsink_stages::watch::ReachableSubjects;
+
 use self::gaps::Gaps;
-pub(crate) use self::gone::LedgerAudit;
-pub(crate) use self::harm::{Harm, HarmKind, Refusal};
+pub use self::gone::LedgerAudit;
+pub use self::harm::{Harm, HarmKind, Refusal};
 pub(super) use self::keeper::RecordKeeper;
-pub(crate) use self::load_again::{LoadError, LoadPlan};
-pub(crate) use self::losses::{describe_hidden, describe_subjects, lost_protection};
-pub(crate) use self::record::PipelineRecord;
-pub(crate) use self::review::DestinationState;
+pub use self::load_again::{LoadError, LoadPlan};
+pub use self::losses::{describe_hidden, describe_subjects, lost_protection};
+pub use self::record::PipelineRecord;
+pub use self::review::DestinationState;
 use self::review::Review;
 pub(super) use self::start::Verdict;
-use crate::base::subject::SubjectPattern;
-use crate::config::Settings;
-use crate::diagnostics::Finding;
-use crate::jetstream::api::StreamInfo;
-use crate::nats::{BindMode, Connection, ConsumerSettings, MetadataError};
-use crate::stages::watch::ReachableSubjects;
 
 /// What would refuse or hold a start of this one pipeline, now or at some message. `destination` is
 /// `None` if it is down.
-pub(crate) async fn findings(
+pub async fn findings(
     connection: &Connection,
     settings: &Settings,
     destination: Option<DestinationState>,
@@ -99,10 +100,7 @@ pub(crate) async fn findings(
 ///
 /// # Errors
 /// A start with these settings would be refused.
-pub(crate) async fn check_settings(
-    connection: &Connection,
-    settings: &Settings,
-) -> Result<(), Refusal> {
+pub async fn check_settings(connection: &Connection, settings: &Settings) -> Result<(), Refusal> {
     for mut pipeline in settings.pipelines() {
         // The command can create a durable that the daemon may only bind.
         pipeline.consumer.mode = BindMode::CreateIfMissing;
@@ -121,10 +119,7 @@ pub(crate) async fn check_settings(
 /// # Errors
 /// The command would lose something of a record, leave a subject unprotected, write below the
 /// mount point of a missing disk, or meet a hazard of the destination.
-pub(crate) async fn check_writer(
-    connection: &Connection,
-    settings: &Settings,
-) -> Result<(), Refusal> {
+pub async fn check_writer(connection: &Connection, settings: &Settings) -> Result<(), Refusal> {
     for pipeline in settings.pipelines() {
         if let Some(mut review) = look(connection, &pipeline, PipelineRecord::of_writer).await {
             let mut harms = Box::pin(review.losses()).await;
@@ -144,7 +139,7 @@ pub(crate) async fn check_writer(
 ///
 /// # Errors
 /// As [`check_rules`] and [`check_letters`], or a sink with a key would get wrong rows.
-pub(crate) fn check_file(settings: &Settings) -> Result<(), Refusal> {
+pub fn check_file(settings: &Settings) -> Result<(), Refusal> {
     let mut harms = losses::of_rules(settings);
     harms.extend(letters::harms(settings));
     harms.extend(wrong_rows::harms(settings));
@@ -156,19 +151,19 @@ pub(crate) fn check_file(settings: &Settings) -> Result<(), Refusal> {
 ///
 /// # Errors
 /// The settings cannot mean what was typed.
-pub(crate) fn check_meaning(settings: &Settings) -> Result<(), Refusal> {
+pub fn check_meaning(settings: &Settings) -> Result<(), Refusal> {
     Refusal::unless_accepted(misread::harms(settings, None), settings)
 }
 
 /// # Errors
 /// A rule skips the masks of a later one, or a section replaces masks or encryption of a shared file.
-pub(crate) fn check_rules(settings: &Settings) -> Result<(), Refusal> {
+pub fn check_rules(settings: &Settings) -> Result<(), Refusal> {
     Refusal::unless_accepted(losses::of_rules(settings), settings)
 }
 
 /// # Errors
 /// The flag `--set` drops protection of the `written` file from the `subjects` of an export.
-pub(crate) fn check_overrides(
+pub fn check_overrides(
     written: &Settings,
     actual: &Settings,
     subjects: &[SubjectPattern],
@@ -179,7 +174,7 @@ pub(crate) fn check_overrides(
 
 /// # Errors
 /// The rules protect only some of the `subjects` of an export.
-pub(crate) fn check_export(
+pub fn check_export(
     settings: &Settings,
     stream: &StreamInfo,
     subjects: &[SubjectPattern],
@@ -208,7 +203,7 @@ fn export_reach(
 
 /// # Errors
 /// Dead letters would show what the configuration hides.
-pub(crate) fn check_letters(settings: &Settings) -> Result<(), Refusal> {
+pub fn check_letters(settings: &Settings) -> Result<(), Refusal> {
     Refusal::unless_accepted(letters::harms(settings), settings)
 }
 
@@ -231,10 +226,7 @@ async fn look<'a>(
 }
 
 /// Records these settings for their existing durable at once, and spends the token of a move.
-pub(crate) async fn record(
-    connection: &Connection,
-    settings: &Settings,
-) -> Result<(), MetadataError> {
+pub async fn record(connection: &Connection, settings: &Settings) -> Result<(), MetadataError> {
     let Some(mut review) = look(connection, settings, PipelineRecord::of).await else {
         return Ok(());
     };
@@ -252,7 +244,7 @@ pub(crate) async fn record(
 }
 
 /// The settings of the durable, with the record that it gets if it is created.
-pub(crate) fn with_record(settings: &Settings) -> ConsumerSettings {
+pub fn with_record(settings: &Settings) -> ConsumerSettings {
     ConsumerSettings {
         record: Some(PipelineRecord::of(settings).encode()),
         ..settings.consumer.clone()

@@ -2,20 +2,21 @@
 //! exposing what its predecessor hid. A changed line derives another durable, a file can rename its
 //! durable, and a backup of a stream can lack its durables.
 
+use jetsink_base::clock::Timestamp;
+use jetsink_base::derived_durable::is_derived;
+use jetsink_base::subject::filters_overlap;
+use jetsink_base::text::{counted, on_one_line};
+use jetsink_config::Settings;
+use jetsink_jetstream::api::{ConsumerInfo, nanoseconds};
+use jetsink_message::envelope::SourceNames;
+use jetsink_nats::{DeliverPolicy, StreamReader};
+use jetsink_sinks_contract::ListedData;
+
 use super::harm::{Harm, HarmKind, without_partition_number};
 use super::losses::of_safeguards;
 use super::mark::{UsedDurable, start_mark, start_of};
 use super::record::PipelineRecord;
 use super::review::Review;
-use crate::base::clock::Timestamp;
-use crate::base::derived_durable::is_derived;
-use crate::base::subject::filters_overlap;
-use crate::base::text::{counted, on_one_line};
-use crate::config::Settings;
-use crate::jetstream::api::{ConsumerInfo, nanoseconds};
-use crate::message::envelope::SourceNames;
-use crate::nats::{DeliverPolicy, StreamReader};
-use crate::sinks::ListedData;
 
 const MAX_NAMED: usize = 5;
 

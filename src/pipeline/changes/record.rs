@@ -4,15 +4,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::canonicalize;
 
+use jetsink_base::text::{digested_name, names_match, short_digest};
+use jetsink_config::Settings;
+use jetsink_jetstream::api::{ConsumerInfo, RECORD_KEY};
+use jetsink_sinks_contract::sql::repair::BUILTIN_COLUMNS;
+use jetsink_sinks_contract::{LateMessageRisk, LateWrite};
+use jetsink_stages::protection::Protection;
 use serde::{Deserialize, Serialize};
 
 use super::destination::{DestinationRecord, differ};
-use crate::base::text::{digested_name, names_match, short_digest};
-use crate::config::Settings;
-use crate::jetstream::api::{ConsumerInfo, RECORD_KEY};
-use crate::sinks::table::repair::BUILTIN_COLUMNS;
-use crate::sinks::{LateMessageRisk, LateWrite};
-use crate::stages::protection::Protection;
 
 /// A longer record has digests in place of names, since every `CONSUMER.INFO` carries it.
 const MAX_BYTES_WITH_NAMES: usize = 2048;
@@ -21,9 +21,9 @@ const SOURCE_DIGEST_BYTES: usize = 3;
 /// What a changed set-up could lose.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct PipelineRecord {
+pub struct PipelineRecord {
     #[serde(flatten)]
-    pub(crate) protection: Protection,
+    pub protection: Protection,
     /// The fingerprint of the key of `hash`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) hash_key: Option<String>,
@@ -32,31 +32,31 @@ pub(crate) struct PipelineRecord {
     pub(super) filter: Option<String>,
     /// Each configured column, with a digest of its source.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) columns: BTreeMap<String, String>,
+    pub columns: BTreeMap<String, String>,
     /// A replica that follows its source also writes the columns that are not configured.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) follows_source: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) late_messages: Option<LateMessageRisk>,
+    pub late_messages: Option<LateMessageRisk>,
     /// Whether a late message replaces a newer value, as a PUT does.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) last_write_wins: bool,
+    pub last_write_wins: bool,
     /// The settings of the sink that decide what a message does there, such as `delete_when`.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub(crate) sink_settings: BTreeSet<String>,
+    pub sink_settings: BTreeSet<String>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) letters_without_payload: bool,
     /// The names in a command's `pass_environment` that were set.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(super) variables: BTreeSet<String>,
     #[serde(flatten)]
-    pub(crate) target: DestinationRecord,
+    pub target: DestinationRecord,
     /// Whether only flags have described the pipeline so far.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) flags: bool,
+    pub flags: bool,
     /// Alone no sign of a change: a file can move, and another file can take its path.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) file: Option<String>,
+    pub file: Option<String>,
     /// The names in `pass_environment` that this process lacks.
     #[serde(skip)]
     pub(super) unset_variables: BTreeSet<String>,
@@ -67,7 +67,7 @@ pub(crate) struct PipelineRecord {
 
 impl PipelineRecord {
     /// What the settings alone say. It reads the hash key.
-    pub(crate) fn of(settings: &Settings) -> Self {
+    pub fn of(settings: &Settings) -> Self {
         let (sink, location) = (settings.sink_facts(), &settings.location);
         let transform = &settings.gate.transform;
         let letters = settings.dead_letter.as_ref();
@@ -114,24 +114,24 @@ impl PipelineRecord {
     }
 
     /// `None` if the consumer has no record that this release can read.
-    pub(crate) fn read(consumer: &ConsumerInfo) -> Option<Self> {
+    pub fn read(consumer: &ConsumerInfo) -> Option<Self> {
         serde_json::from_str(consumer.config.metadata.get(RECORD_KEY)?).ok()
     }
 
     /// Whether the pipeline, if it has a table, writes the columns of jetsink's default table.
-    pub(crate) fn has_builtin_columns(&self) -> bool {
+    pub fn has_builtin_columns(&self) -> bool {
         let mut names = BUILTIN_COLUMNS.into_iter();
         self.columns.is_empty() || names.all(|name| self.columns.contains_key(name))
     }
 
     /// Whether the pipeline lists columns, and no column or parameter has one of these names.
-    pub(crate) fn leaves_out(&self, names: &[&str]) -> bool {
+    pub fn leaves_out(&self, names: &[&str]) -> bool {
         let is_listed = |own: &String| names.iter().any(|name| names_match(own, name));
         !self.columns.is_empty() && !self.columns.keys().any(is_listed)
     }
 
     /// Whether an old message can replace a newer value in the destination.
-    pub(crate) fn can_be_set_back(&self) -> bool {
+    pub fn can_be_set_back(&self) -> bool {
         self.last_write_wins || self.late_messages == Some(LateMessageRisk::SetsRowsBack)
     }
 

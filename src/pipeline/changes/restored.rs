@@ -3,14 +3,14 @@
 
 use std::time::Duration;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_message::envelope::{Origin, SourceNames};
+use jetsink_nats::StreamReader;
+use jetsink_sinks::stored_sequences;
 use tokio::time::timeout;
 
 use super::harm::{Harm, HarmKind};
 use super::review::Review;
-use crate::base::clock::Timestamp;
-use crate::message::envelope::{Origin, SourceNames};
-use crate::nats::StreamReader;
-use crate::sinks::stored_sequences;
 
 /// The destination is searched for the originals of this many sequences.
 const SEARCHED_SEQUENCES: u64 = 100_000;

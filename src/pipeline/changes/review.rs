@@ -3,6 +3,14 @@
 use std::time::Duration;
 
 use futures_util::future::join;
+use jetsink_base::clock::Timestamp;
+use jetsink_config::Settings;
+use jetsink_jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds};
+use jetsink_jetstream::preflight::DestinationHistory;
+use jetsink_nats::{ApiError, Connection, FactsReader, NatsError, StreamMessage, StreamReader};
+use jetsink_sinks_contract::sql::checked::CheckedSink;
+use jetsink_sinks_contract::{DestinationCheck, OpenError};
+use jetsink_stages::watch::ReachableSubjects;
 use tokio::sync::OnceCell;
 
 use super::destination::other_destination;
@@ -10,16 +18,7 @@ use super::gaps::Gaps;
 use super::harm::{Harm, HarmKind};
 use super::losses;
 use super::record::PipelineRecord;
-use crate::base::clock::Timestamp;
-use crate::config::Settings;
-use crate::jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds};
-use crate::jetstream::preflight::DestinationHistory;
-use crate::nats::{ApiError, Connection, FactsReader, NatsError, StreamMessage, StreamReader};
-use crate::pipeline::open_sink::{check_before_opening, check_sink};
-use crate::sinks::DestinationCheck;
-use crate::sinks::OpenError;
-use crate::sinks::table::checked::CheckedSink;
-use crate::stages::watch::ReachableSubjects;
+use crate::open_sink::{check_before_opening, check_sink};
 
 /// For the requests that only add evidence.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
@@ -28,7 +27,7 @@ const MAX_COMPARED: usize = 256;
 
 /// What a sink has seen at its destination, before it has created anything.
 #[derive(Clone, Debug)]
-pub(crate) struct DestinationState {
+pub struct DestinationState {
     pub(super) past: DestinationHistory,
     /// The sink would create it, or it has never had a record.
     pub(super) is_missing: bool,
@@ -37,7 +36,7 @@ pub(crate) struct DestinationState {
 
 impl DestinationState {
     /// `None` if the destination is down.
-    pub(crate) fn of(check: &DestinationCheck) -> Option<Self> {
+    pub fn of(check: &DestinationCheck) -> Option<Self> {
         check.outage.is_none().then(|| Self {
             past: check.past.clone(),
             is_missing: !check.to_be_created.is_empty(),
@@ -113,7 +112,7 @@ impl<'a> Review<'a> {
     }
 
     pub(super) fn reach(&self) -> ReachableSubjects {
-        crate::pipeline::reach(self.settings, self.stream.as_ref(), self.durable.as_ref())
+        crate::reach(self.settings, self.stream.as_ref(), self.durable.as_ref())
     }
 
     /// The stream's consumers. Empty if there is no other one, or if they cannot be listed or are too many.

@@ -1,17 +1,18 @@
 //! Decides whether a pipeline may open its sink, which can create a directory or a table.
 
+use jetsink_base::text::shell_word;
+use jetsink_diagnostics::NotReady;
+use jetsink_nats::{Connection, ConsumerNotes, NatsError};
+use jetsink_sinks_contract::OpenError;
+use jetsink_sinks_contract::sql::checked::CheckedSink;
+
 use super::gone::{LedgerAudit, durable_ahead};
 use super::harm::{Harm, HarmKind, Refusal};
 use super::keeper::RecordKeeper;
 use super::review::Review;
 use super::update::{annotate_holder, note_failure};
 use super::{letters, mark};
-use crate::base::text::shell_word;
-use crate::diagnostics::NotReady;
-use crate::nats::{Connection, ConsumerNotes, NatsError};
-use crate::pipeline::create_durable;
-use crate::sinks::OpenError;
-use crate::sinks::table::checked::CheckedSink;
+use crate::create_durable;
 
 /// A token for one of these harms is spent when the record is replaced.
 const MOVES: [HarmKind; 4] = [
@@ -22,7 +23,7 @@ const MOVES: [HarmKind; 4] = [
 ];
 
 #[derive(Debug)]
-pub(in crate::pipeline) enum Verdict {
+pub(crate) enum Verdict {
     Start {
         /// The record has another address, so a new table or topic is no surprise.
         expects_new_destination: bool,
@@ -41,7 +42,7 @@ impl RecordKeeper {
     ///
     /// # Errors
     /// The server does not say whether the durable exists.
-    pub(in crate::pipeline) async fn review_start(
+    pub(crate) async fn review_start(
         &self,
         connection: &Connection,
         audit: Option<LedgerAudit>,

@@ -1,14 +1,15 @@
 //! Keeps a new durable from storing messages that its directory or bucket has already, in a form that
 //! the sink would not recognize, and from skipping those that it has only in another format.
 
+use jetsink_base::clock::Timestamp;
+use jetsink_config::Settings;
+use jetsink_jetstream::api::nanoseconds;
+use jetsink_message::envelope::SourceNames;
+use jetsink_sinks_contract::UnrecognizedContents;
+
 use super::harm::{Harm, HarmKind};
 use super::new_durable::{Neighbour, continuations, derived_durables, mark_of};
 use super::review::Review;
-use crate::base::clock::Timestamp;
-use crate::config::Settings;
-use crate::jetstream::api::nanoseconds;
-use crate::message::envelope::SourceNames;
-use crate::sinks::UnrecognizedContents;
 
 impl Review<'_> {
     pub(super) async fn stored_again(&self, neighbours: &[Neighbour]) -> Option<Harm> {

@@ -1,10 +1,11 @@
 use std::path::Path;
 
+use jetsink_config::{Environment, parse};
+use jetsink_diagnostics::FlagOrigin;
+use jetsink_jetstream::api::{ConsumerInfo, RECORD_KEY, StreamInfo};
+
 use super::destination::other_destination;
 use super::*;
-use crate::config::{Environment, parse};
-use crate::diagnostics::FlagOrigin;
-use crate::jetstream::api::{ConsumerInfo, RECORD_KEY, StreamInfo};
 
 const HEAD: &str =
     "nats.servers = ['127.0.0.1:1']\nconsumer = { stream = 'S', durable = 'exec-00000000000a' }\n";
@@ -45,7 +46,7 @@ pub(super) fn record_of(settings: &Settings) -> PipelineRecord {
 fn harms_on(subject: &str, recorded: &PipelineRecord, present: &Settings) -> Vec<Harm> {
     let mut stream = StreamInfo::default();
     stream.config.subjects = vec![subject.into()];
-    let reach = crate::pipeline::reach(present, Some(&stream), None);
+    let reach = crate::reach(present, Some(&stream), None);
     losses::of_record(recorded, &PipelineRecord::of(present), present, &reach)
 }
 

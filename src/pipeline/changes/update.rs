@@ -1,15 +1,15 @@
 //! Writes the record. Another tool's durable is never changed, so jetsink's reader of its advisories
 //! has the record instead.
 
+use jetsink_config::Settings;
+use jetsink_jetstream::api::{ConsumerInfo, RECORD_KEY};
+use jetsink_nats::{Connection, ConsumerNotes, MetadataError, filter_entry};
 use tracing::{debug, info};
 
 use super::harm::Refusal;
 use super::losses;
 use super::record::PipelineRecord;
 use super::review::find_advisory_reader;
-use crate::config::Settings;
-use crate::jetstream::api::{ConsumerInfo, RECORD_KEY};
-use crate::nats::{Connection, ConsumerNotes, MetadataError, filter_entry};
 
 /// Writes what `notes_for` makes of the consumer that holds the record of `durable`.
 pub(super) async fn annotate_holder(
@@ -37,7 +37,7 @@ pub(super) async fn store_record(
     durable: &ConsumerInfo,
 ) -> Result<(), MetadataError> {
     let stream = connection.stream(&settings.consumer.stream).await?;
-    let reach = crate::pipeline::reach(settings, Some(&stream), Some(durable));
+    let reach = crate::reach(settings, Some(&stream), Some(durable));
     let is_new = durable.config.is_of_pipeline() && durable.is_unused();
     let notes_for = |holder: &ConsumerInfo| {
         // The record from a durable's creation binds nobody.

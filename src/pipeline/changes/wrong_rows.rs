@@ -1,9 +1,10 @@
 //! The settings that would leave wrong rows in a mirror, and that no other setting permits.
 //! Does no I/O.
 
+use jetsink_config::Settings;
+use jetsink_sinks_contract::deletes::CollectionDelete;
+
 use super::harm::{Harm, HarmKind};
-use crate::config::Settings;
-use crate::sinks::deletes::CollectionDelete;
 
 pub(super) fn harms(settings: &Settings) -> Vec<Harm> {
     let mut harms = Vec::new();
@@ -42,13 +43,13 @@ pub(super) fn harms(settings: &Settings) -> Vec<Harm> {
     harms
 }
 
-#[cfg(feature = "sqlite")]
 #[cfg(test)]
 mod tests {
     use std::path::Path;
 
+    use jetsink_config::{self as config, Environment};
+
     use super::*;
-    use crate::config::{self, Environment};
 
     #[test]
     fn only_a_filter_or_a_wildcard_that_can_leave_a_wrong_row_is_a_harm() {

@@ -13,6 +13,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_delivery::{Confirm, ConsumerFacts, Lease, Presence, Received, Settlement};
+use jetsink_message::envelope::Identity;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::info;
@@ -20,8 +22,6 @@ use tracing::info;
 use self::remaining::RemainingMessages;
 use super::binding::{ActiveBinding, Durable};
 use super::outcome::RunError;
-use crate::delivery::{Confirm, ConsumerFacts, Lease, Presence, Received, Settlement};
-use crate::message::envelope::Identity;
 
 /// How often the state of the durable is read while no message is in memory.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -60,7 +60,7 @@ pub(super) struct Backfill {
 
 /// Why a backfill has nothing more to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum BackfillEnd {
+pub enum BackfillEnd {
     /// The server has confirmed that the whole range is settled.
     Settled,
     /// Only messages that wait for a missing dead-letter stream are left.

@@ -6,9 +6,8 @@
 
 use std::time::Duration;
 
+use jetsink_delivery::ConsumerFacts;
 use tokio::time::Instant;
-
-use crate::delivery::ConsumerFacts;
 
 /// The time between two single pulls that wait for a redelivery. Until a redelivery is due, the
 /// server responds to each pull with a message after the range.

@@ -16,12 +16,13 @@ mod waiting_letter;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use jetsink_delivery::{Admitted, Rejected};
+use jetsink_diagnostics::NotReady;
+
 pub(super) use self::notices::RejectionEvent;
 pub(super) use self::parking::Parking;
 pub(super) use self::publish_queue::PublishQueue;
-use crate::delivery::{Admitted, Rejected};
-use crate::diagnostics::NotReady;
-use crate::runner::work::Work;
+use crate::work::Work;
 
 /// The event loop's view of the rejected messages that wait for their dead letters.
 #[derive(Debug)]

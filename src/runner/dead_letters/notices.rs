@@ -4,13 +4,12 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use jetsink_base::reason::{ReasonCode, Stage};
+use jetsink_delivery::Rejection;
+use jetsink_message::envelope::{Envelope, TraceParent};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::{error, info, warn};
-
-use crate::base::reason::{ReasonCode, Stage};
-use crate::delivery::Rejection;
-use crate::message::envelope::{Envelope, TraceParent};
 
 /// The time between two lines of one kind.
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
@@ -25,7 +24,7 @@ type RejectionLineKind = (RejectionEvent, Stage, ReasonCode);
 
 /// What happened to a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(in crate::runner) enum RejectionEvent {
+pub(crate) enum RejectionEvent {
     /// A check rejected the message.
     Rejected,
     /// The sink refused the message.

@@ -8,23 +8,23 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use jetsink_delivery::{Admitted, Rejected, Rejection};
+use jetsink_diagnostics::NotReady;
+use jetsink_message::envelope::Envelope;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::notices::{RejectionEvent, RejectionLog};
 use super::rejections::RejectionWindow;
-use crate::delivery::{Admitted, Rejected, Rejection};
-use crate::diagnostics::NotReady;
-use crate::message::envelope::Envelope;
-use crate::runner::context::RunnerContext;
+use crate::context::RunnerContext;
 
 /// Takes rejected messages from any task, and passes them on to the task that publishes.
 #[derive(Debug)]
-pub(in crate::runner) struct Parking {
-    pub(in crate::runner) rejections: RejectionWindow,
+pub(crate) struct Parking {
+    pub(crate) rejections: RejectionWindow,
     pub(super) rejection_log: RejectionLog,
     state: Mutex<ParkingState>,
-    pub(in crate::runner) wake_publisher: Notify,
+    pub(crate) wake_publisher: Notify,
     context: Arc<RunnerContext>,
 }
 
@@ -65,7 +65,7 @@ pub(super) struct LetterBacklog {
 }
 
 impl Parking {
-    pub(in crate::runner) fn new(context: &Arc<RunnerContext>) -> Self {
+    pub(crate) fn new(context: &Arc<RunnerContext>) -> Self {
         Self {
             rejections: RejectionWindow::new(context.settings.breaker),
             rejection_log: RejectionLog::default(),
@@ -76,14 +76,14 @@ impl Parking {
     }
 
     /// Takes a rejected message, counts it, and has its dead letter published.
-    pub(in crate::runner) fn reject(&self, rejected: impl Into<Box<Rejected>>) {
+    pub(crate) fn reject(&self, rejected: impl Into<Box<Rejected>>) {
         let is_overtaken = false;
         self.enqueue(rejected.into(), is_overtaken);
     }
 
     /// Logs and rejects a message behind which newer messages are stored, perhaps of the same key.
     /// Such a message gets no further write.
-    pub(in crate::runner) fn reject_overtaken(&self, event: RejectionEvent, rejected: Rejected) {
+    pub(crate) fn reject_overtaken(&self, event: RejectionEvent, rejected: Rejected) {
         self.log(event, rejected.envelope(), rejected.rejection());
         let is_overtaken = true;
         self.enqueue(Box::new(rejected), is_overtaken);
@@ -117,28 +117,19 @@ impl Parking {
     }
 
     /// Calls [`log`](Self::log) and [`reject`](Self::reject).
-    pub(in crate::runner) fn log_and_reject(
-        &self,
-        event: RejectionEvent,
-        rejected: impl Into<Box<Rejected>>,
-    ) {
+    pub(crate) fn log_and_reject(&self, event: RejectionEvent, rejected: impl Into<Box<Rejected>>) {
         let rejected = rejected.into();
         self.log(event, rejected.envelope(), rejected.rejection());
         self.reject(rejected);
     }
 
     /// Tells the breaker that a message has passed the checks.
-    pub(in crate::runner) fn note_passed(&self) {
+    pub(crate) fn note_passed(&self) {
         self.rejections.note_passed();
     }
 
     /// Logs what happened to a message, at most once a second for each kind of event.
-    pub(in crate::runner) fn log(
-        &self,
-        event: RejectionEvent,
-        envelope: &Envelope,
-        rejection: &Rejection,
-    ) {
+    pub(crate) fn log(&self, event: RejectionEvent, envelope: &Envelope, rejection: &Rejection) {
         self.rejection_log.log(event, envelope, rejection);
     }
 
@@ -156,7 +147,7 @@ impl Parking {
     }
 
     /// Lets this many withheld messages have their dead letters although the breaker is open.
-    pub(in crate::runner) fn release_withheld(&self, count: usize) {
+    pub(crate) fn release_withheld(&self, count: usize) {
         self.state.lock().released = count;
         self.wake_publisher.notify_one();
     }
@@ -193,7 +184,7 @@ impl Parking {
     }
 
     /// Makes the loop read the breaker, the backlog and the problems again.
-    pub(in crate::runner) fn wake_loop(&self) {
+    pub(crate) fn wake_loop(&self) {
         self.context.wake_loop.notify_one();
     }
 }

@@ -11,23 +11,22 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
-use futures_util::StreamExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
+use jetsink_base::log_throttle::LogThrottle;
+use jetsink_delivery::{DeadLetterError, DeadLettered, Gate, Rejected};
+use jetsink_diagnostics::NotReady;
+use jetsink_telemetry::PublishFailure;
 use tokio::time::{Instant, sleep_until};
 use tracing::{debug, error, info, warn};
 
 use super::parking::{LetterBacklog, NewRejection, Parking};
 use super::schedule::{PublishSchedule, TryKind};
 use super::waiting_letter::{LetterState, WaitingLetter};
-use crate::base::log_throttle::LogThrottle;
-use crate::delivery::{DeadLetterError, DeadLettered, Gate, Rejected};
-use crate::diagnostics::NotReady;
-use crate::runner::batch_log;
-use crate::runner::context::RunnerContext;
-use crate::runner::settlement::Settler;
-use crate::telemetry::PublishFailure;
+use crate::batch_log;
+use crate::context::RunnerContext;
+use crate::settlement::Settler;
 
 /// How many publishes can run at once.
 const MAX_IN_FLIGHT: usize = 256;
@@ -56,7 +55,7 @@ struct PublishAttempt {
 }
 
 /// All rejected messages that wait for their dead letter.
-pub(in crate::runner) struct PublishQueue {
+pub(crate) struct PublishQueue {
     /// The publishes that are running.
     publishing: FuturesUnordered<BoxFuture<'static, PublishResult>>,
     schedule: PublishSchedule,
@@ -78,7 +77,7 @@ pub(in crate::runner) struct PublishQueue {
 }
 
 impl PublishQueue {
-    pub(in crate::runner) fn new(
+    pub(crate) fn new(
         gate: &Arc<dyn Gate>,
         parking: &Arc<Parking>,
         context: &Arc<RunnerContext>,
@@ -99,7 +98,7 @@ impl PublishQueue {
     }
 
     /// Publishes dead letters, and has the originals of confirmed ones settled. Never ends.
-    pub(in crate::runner) async fn run(mut self, settler: Arc<Settler>) {
+    pub(crate) async fn run(mut self, settler: Arc<Settler>) {
         let mut settling = FuturesUnordered::new();
         loop {
             self.accept_incoming();

@@ -8,14 +8,14 @@
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use jetsink_base::reason::Stage;
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::base::reason::Stage;
-use crate::runner::settings::BreakerSettings;
+use crate::settings::BreakerSettings;
 
 /// Counts the rejections among the last messages, and trips the breaker when there are too many.
 #[derive(Debug)]
-pub(in crate::runner) struct RejectionWindow {
+pub(crate) struct RejectionWindow {
     settings: Option<BreakerSettings>,
     tripped: AtomicBool,
     results: Mutex<RecentChecks>,
@@ -35,13 +35,13 @@ struct RecentChecks {
 
 /// Results of a trial, or of the window.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(in crate::runner) struct RejectionCounts {
-    pub(in crate::runner) checked: usize,
-    pub(in crate::runner) rejected: usize,
+pub(crate) struct RejectionCounts {
+    pub(crate) checked: usize,
+    pub(crate) rejected: usize,
 }
 
 impl RejectionWindow {
-    pub(in crate::runner) fn new(settings: Option<BreakerSettings>) -> Self {
+    pub(crate) fn new(settings: Option<BreakerSettings>) -> Self {
         Self {
             settings,
             tripped: AtomicBool::new(false),
@@ -50,12 +50,12 @@ impl RejectionWindow {
     }
 
     /// Returns whether the breaker is open, so that dead letters are withheld.
-    pub(in crate::runner) fn is_tripped(&self) -> bool {
+    pub(crate) fn is_tripped(&self) -> bool {
         self.tripped.load(Ordering::Acquire)
     }
 
     /// Notes a message that passed the checks.
-    pub(in crate::runner) fn note_passed(&self) {
+    pub(crate) fn note_passed(&self) {
         let Some(settings) = self.settings else {
             return;
         };
@@ -70,7 +70,7 @@ impl RejectionWindow {
     /// Notes a rejected message. Returns whether its dead letter must be withheld. Messages that
     /// used up their attempts or deliveries do not count and are not withheld: they show no mistake
     /// in the producer or the policy.
-    pub(in crate::runner) fn note_rejected(&self, stage: Stage) -> bool {
+    pub(crate) fn note_rejected(&self, stage: Stage) -> bool {
         let Some(settings) = self.settings else {
             return false;
         };
@@ -98,7 +98,7 @@ impl RejectionWindow {
     }
 
     /// Returns how many of the last messages were rejected.
-    pub(in crate::runner) fn counts(&self) -> RejectionCounts {
+    pub(crate) fn counts(&self) -> RejectionCounts {
         let results = self.lock();
         RejectionCounts {
             checked: results.window.len(),
@@ -107,18 +107,18 @@ impl RejectionWindow {
     }
 
     /// Returns whether a full window had few enough rejections since the last call.
-    pub(in crate::runner) fn take_recovery(&self) -> bool {
+    pub(crate) fn take_recovery(&self) -> bool {
         std::mem::take(&mut self.lock().has_recovered)
     }
 
     /// Begins a trial: the next results belong to it.
-    pub(in crate::runner) fn begin_trial(&self) {
+    pub(crate) fn begin_trial(&self) {
         self.lock().trial = Some(RejectionCounts::default());
     }
 
     /// Ends the trial. Returns its results and whether it passed; `None` while nothing was checked.
     /// A passed trial closes the breaker.
-    pub(in crate::runner) fn end_trial(&self) -> Option<(RejectionCounts, bool)> {
+    pub(crate) fn end_trial(&self) -> Option<(RejectionCounts, bool)> {
         let settings = self.settings?;
         let mut results = self.lock();
         let trial = results.trial.filter(|trial| trial.checked > 0)?;

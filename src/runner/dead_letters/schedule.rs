@@ -12,10 +12,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use jetsink_message::envelope::Identity;
 use tokio::time::Instant;
 
 use super::waiting_letter::WaitingLetter;
-use crate::message::envelope::Identity;
 
 /// The backoff of one group of letters: the new letters, or the failed letters.
 struct PublishBackoff {

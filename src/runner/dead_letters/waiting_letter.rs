@@ -3,10 +3,11 @@
 //! The message is *parked* if possible: it then counts against a separate memory limit, and frees
 //! its *permit*, its room among the batches, so that pulling continues.
 
-use crate::base::reason::{ReasonCode, Stage};
-use crate::delivery::{Order, Rejected};
-use crate::runner::settings::DeliverySettings;
-use crate::runner::unacked::UnackedMessages;
+use jetsink_base::reason::{ReasonCode, Stage};
+use jetsink_delivery::{Order, Rejected};
+
+use crate::settings::DeliverySettings;
+use crate::unacked::UnackedMessages;
 
 pub(super) struct WaitingLetter {
     pub(super) rejected: Box<Rejected>,

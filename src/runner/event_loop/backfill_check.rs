@@ -4,7 +4,7 @@
 //! daemon would wait for the stream, but a backfill must end once these messages block it.
 
 use super::Runner;
-use crate::runner::backfill::MessagesInMemory;
+use crate::backfill::MessagesInMemory;
 
 impl Runner {
     /// Ends a backfill that is blocked, and otherwise lets it ask the server what is left.

@@ -3,22 +3,22 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use jetsink_delivery::{BacklogStrategy, Sink, StopNotes};
 use tokio::time::Instant;
 
 use super::Runner;
-use crate::delivery::{BacklogStrategy, Sink, StopNotes};
-use crate::runner::binding::{ActiveBinding, Binding};
-use crate::runner::dead_letters::PublishQueue;
-use crate::runner::limits::{
+use crate::binding::{ActiveBinding, Binding};
+use crate::dead_letters::PublishQueue;
+use crate::limits::{
     BatchLimits, fit_crash_limit, fit_large_batches, fit_memory, fit_waiting_room,
 };
-use crate::runner::output::Window;
+use crate::output::Window;
 
 impl Runner {
     /// Continues with this binding of the durable, and lowers limits to what the durable allows.
     /// A pull of its source needs `pull_bytes` of free memory: the memory must grow with the pulls,
     /// or none could be sent. Without `stop_notes`, clean stops count towards the crash limit.
-    pub(crate) fn bind(
+    pub fn bind(
         &mut self,
         binding: Binding,
         pull_bytes: usize,

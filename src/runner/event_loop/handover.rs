@@ -3,13 +3,13 @@
 //! This *handover* has two steps. When messages have been stuck for an ack wait, jetsink requests
 //! the state of the durable. If the response shows waiting pulls, it sends the naks.
 
+use jetsink_delivery::ConsumerFacts;
 use tokio::time::Instant;
 use tracing::info;
 
 use super::Runner;
-use crate::delivery::ConsumerFacts;
-use crate::runner::monitor::PollReason;
-use crate::runner::retry::HoldReason;
+use crate::monitor::PollReason;
+use crate::retry::HoldReason;
 
 impl Runner {
     /// Returns why this daemon cannot store its messages, or `None` if it can.

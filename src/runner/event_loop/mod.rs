@@ -16,6 +16,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::OptionFuture;
+use jetsink_delivery::{Budget, Received, Sink, SourceError};
+use jetsink_message::envelope::Identity;
+use jetsink_telemetry::{Health, Metrics};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
@@ -41,9 +44,6 @@ use super::settings::DeliverySettings;
 use super::settlement::Settler;
 use super::turns::{ProbationStep, ProbationTurn, Turns};
 use super::unacked::MemoryLoad;
-use crate::delivery::{Budget, Received, Sink, SourceError};
-use crate::message::envelope::Identity;
-use crate::telemetry::{Health, Metrics};
 
 /// The loop wakes at least this often, so that liveness and metrics stay current.
 const TICK_INTERVAL: Duration = Duration::from_secs(1);
@@ -106,46 +106,46 @@ impl Runner {
     }
 
     /// Follows the changes of `delivery.dead_letter_sequences`.
-    pub(crate) fn follow_dead_letter_sequences(&mut self, sequences: watch::Receiver<Vec<u64>>) {
+    pub fn follow_dead_letter_sequences(&mut self, sequences: watch::Receiver<Vec<u64>>) {
         self.output.follow_dead_letter_sequences(sequences);
     }
 
     /// A handle through which other tasks can list the unstored messages in memory.
-    pub(crate) fn unstored(&self) -> Unstored {
+    pub fn unstored(&self) -> Unstored {
         Unstored(Arc::clone(&self.context))
     }
 
     /// Joins the queue in which the pipelines of a process wait for each other on probation.
-    pub(crate) fn take_turns(&mut self, turns: Turns) {
+    pub fn take_turns(&mut self, turns: Turns) {
         self.probation_turn = ProbationTurn::among(turns);
     }
 
     /// Makes [`run`](Self::run) stop by itself when the messages up to `last` are settled. Later
     /// ones are not written. Call it before the first [`bind`](Self::bind).
-    pub(crate) fn end_after(&mut self, last: Identity) {
+    pub fn end_after(&mut self, last: Identity) {
         self.backfill = Some(Box::new(Backfill::new(last)));
         self.output.note_backfill();
     }
 
     /// Returns why the backfill of [`end_after`](Self::end_after) has ended, if it has.
-    pub(crate) fn backfill_end(&self) -> Option<BackfillEnd> {
+    pub fn backfill_end(&self) -> Option<BackfillEnd> {
         self.backfill.as_deref().and_then(Backfill::end)
     }
 
     /// Returns whether jetsink has given up on a sink that refuses everything, and has stored
     /// nothing since.
-    pub(crate) fn has_given_up(&self) -> bool {
+    pub fn has_given_up(&self) -> bool {
         self.output.has_given_up()
     }
 
     /// Lets no message pass from the first one that `find` names.
-    pub(crate) fn bar(&mut self, find: FindBarred) {
+    pub fn bar(&mut self, find: FindBarred) {
         self.barrier = Some(Barrier::new(find));
     }
 
     /// Gives back the barred messages and those beyond the backfill's range, and returns the number of
     /// the latter. Call this after the stop, when no open pull can get them again.
-    pub(crate) async fn give_back_unwritten(&mut self) -> usize {
+    pub async fn give_back_unwritten(&mut self) -> usize {
         let barrier = self.barrier.as_mut();
         let mut naks = barrier.map(Barrier::take_naks).unwrap_or_default();
         let backfill = self.backfill.as_deref_mut();

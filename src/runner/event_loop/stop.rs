@@ -13,10 +13,10 @@ use tokio::time::{Instant, timeout_at};
 use tracing::debug;
 
 use super::Runner;
-use crate::runner::clean_stops::CleanStops;
-use crate::runner::outcome::{Ended, RunError};
-use crate::runner::unacked::MemoryLoad;
-use crate::runner::unfinished::UnfinishedMessages;
+use crate::clean_stops::CleanStops;
+use crate::outcome::{Ended, RunError};
+use crate::unacked::MemoryLoad;
+use crate::unfinished::UnfinishedMessages;
 
 /// The time that the stop reserves to ask the stream whether it still has the unfinished messages.
 /// At most a quarter of `delivery.shutdown_timeout`.

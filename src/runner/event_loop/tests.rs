@@ -1,13 +1,14 @@
 //! What the loop pulls, and why it pauses.
 
+use jetsink_delivery::{Guarantee, Order};
+use jetsink_diagnostics::NotReady;
+use jetsink_doubles::builders::{Deliver as _, OpenGate};
+use jetsink_doubles::{Journal, ModelClock, Warehouse};
+use jetsink_message::envelope::builder;
+use jetsink_telemetry::Pause;
+
 use super::*;
-use crate::delivery::Guarantee;
-use crate::delivery::Order;
-use crate::diagnostics::NotReady;
-use crate::runner::modes::TRIAL_SIZE;
-use crate::stages::{Gate, GateSettings};
-use crate::telemetry::Pause;
-use crate::testing::{Journal, ModelClock, Warehouse, builders};
+use crate::modes::TRIAL_SIZE;
 
 const FREE: Budget = Budget {
     messages: 100,
@@ -19,7 +20,7 @@ const FREE: Budget = Budget {
 fn runner(arrivals: usize) -> Runner {
     let clock = ModelClock::start();
     let ports = Ports {
-        gate: Arc::new(Gate::open(GateSettings::default()).unwrap()),
+        gate: Arc::new(OpenGate),
         sink: Warehouse::new(Journal::open(), Guarantee::AtLeastOnce).open(),
         clock: Arc::new(clock),
         spans: None,
@@ -112,7 +113,7 @@ async fn each_cause_stops_the_pulls_and_says_so_where_an_operator_can_help() {
         ),
         (
             |runner| {
-                let suspect = builders::envelope(1).delivery_count(7).received();
+                let suspect = builder::envelope(1).delivery_count(7).received();
                 runner.output.push(suspect, Instant::now());
             },
             Pause::Suspect,
@@ -120,7 +121,7 @@ async fn each_cause_stops_the_pulls_and_says_so_where_an_operator_can_help() {
         ),
         (
             |runner| {
-                let all = (1..=25).map(|sequence| builders::envelope(sequence).received());
+                let all = (1..=25).map(|sequence| builder::envelope(sequence).received());
                 all.for_each(|received| runner.output.push(received, Instant::now()));
             },
             Pause::LaneFull,

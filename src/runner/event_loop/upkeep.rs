@@ -5,14 +5,14 @@
 //! withholds dead letters after too many rejections. A *trial* of a few new messages can close it
 //! again.
 
+use jetsink_delivery::{ConsumerFacts, SourceError};
 use tokio::time::Instant;
 
 use super::Runner;
-use crate::delivery::{ConsumerFacts, SourceError};
-use crate::runner::monitor::{DurablePoll, PollReason};
-use crate::runner::retry::HoldReason;
-use crate::runner::standstill::LoopState;
-use crate::runner::unacked::MemoryLoad;
+use crate::monitor::{DurablePoll, PollReason};
+use crate::retry::HoldReason;
+use crate::standstill::LoopState;
+use crate::unacked::MemoryLoad;
 
 impl Runner {
     /// Passes the state of the durable, which the monitor has read, to the parts that use it.
@@ -76,8 +76,7 @@ impl Runner {
 
     /// Runs after each event: updates health and metrics, and starts what is due.
     pub(super) fn tick(&mut self) {
-        #[cfg(feature = "testing")]
-        crate::base::failpoint::hit("runner.tick");
+        jetsink_base::failpoint::hit("runner.tick");
         self.flow_control.note_alive();
         self.measure_memory();
         if self.messages_in_memory() == 0 {

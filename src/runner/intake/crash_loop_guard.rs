@@ -13,11 +13,11 @@
 
 use std::time::Duration;
 
+use jetsink_disposition::{Death, LeftBehind};
 use tokio::time::Instant;
 use tracing::info;
 
-use crate::disposition::{Death, LeftBehind};
-use crate::runner::delivery_count::{RESERVED_DELIVERIES, can_spare_a_delivery, suspect_from};
+use crate::delivery_count::{RESERVED_DELIVERIES, can_spare_a_delivery, suspect_from};
 
 /// How many messages can be in memory, according to the latest deliveries.
 #[derive(Debug)]

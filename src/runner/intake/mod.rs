@@ -13,6 +13,9 @@ mod unread;
 
 use std::sync::Arc;
 
+use jetsink_base::reason::ReasonCode;
+use jetsink_delivery::{Budget, ConsumerFacts, Marker, Received, Source, SourceError};
+use jetsink_message::envelope::Body;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::{debug, info};
@@ -33,9 +36,6 @@ use super::settlement::{Redelivery, Settler};
 use super::turns::{GatheredBatch, PULL_EXPIRY, ProbationWorkload};
 use super::unacked::Arrival;
 use super::work::Work;
-use crate::base::reason::ReasonCode;
-use crate::delivery::{Budget, ConsumerFacts, Marker, Received, Source, SourceError};
-use crate::message::envelope::Body;
 
 /// The part of the loop that receives messages.
 pub(super) struct Intake {

@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
+use jetsink_delivery::{Budget, Received};
 use tokio::time::Instant;
 
-use crate::delivery::{Budget, Received};
-use crate::runner::output::Output;
-use crate::runner::settings::DeliverySettings;
-use crate::runner::turns::GatheredBatch;
+use crate::output::Output;
+use crate::settings::DeliverySettings;
+use crate::turns::GatheredBatch;
 
 /// The gathered messages. Nothing has read them yet, so none can crash the process here.
 #[derive(Debug)]

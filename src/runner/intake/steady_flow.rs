@@ -4,11 +4,11 @@
 //! message as it arrives would cost CPU time and would not start that batch sooner.
 
 use futures_util::FutureExt as _;
+use jetsink_delivery::BoxFuture;
+use jetsink_message::envelope::Envelope;
 use tokio::time::{Instant, sleep_until};
 
-use crate::delivery::BoxFuture;
-use crate::message::envelope::Envelope;
-use crate::runner::queues::MIN_BATCH_INTERVAL;
+use crate::queues::MIN_BATCH_INTERVAL;
 
 /// Lets deliveries collect in the NATS client while their batch lingers.
 #[derive(Debug, Default)]
@@ -56,8 +56,9 @@ impl SteadyFlow {
 mod tests {
     use std::time::Duration;
 
+    use jetsink_message::envelope::builder;
+
     use super::*;
-    use crate::testing::builders;
 
     #[test]
     fn deliveries_collect_only_without_a_backlog_and_while_their_batch_lingers() {
@@ -74,7 +75,7 @@ mod tests {
             let newest = Envelope {
                 pending,
                 delivery_count,
-                ..builders::envelope(1).build()
+                ..builder::envelope(1).build()
             };
             let mut flow = SteadyFlow::default();
             flow.note(Some(&newest), now);

@@ -4,18 +4,18 @@
 
 use std::sync::Arc;
 
+use jetsink_base::reason::{ErrorType, ReasonCode, Stage};
+use jetsink_delivery::{Recalled, Received, Rejection, Sink};
+use jetsink_message::envelope::Body;
 use tracing::warn;
 
-use crate::base::reason::{ErrorType, ReasonCode, Stage};
-use crate::delivery::{Recalled, Received, Rejection, Sink};
-use crate::message::envelope::Body;
-use crate::runner::batch_log;
-use crate::runner::context::RunnerContext;
-use crate::runner::dead_letters::{Parking, RejectionEvent};
-use crate::runner::settlement::Settler;
+use crate::batch_log;
+use crate::context::RunnerContext;
+use crate::dead_letters::{Parking, RejectionEvent};
+use crate::settlement::Settler;
 
 /// Decides about messages by asking the sink, without reading them.
-pub(in crate::runner) struct UnreadSettler {
+pub(crate) struct UnreadSettler {
     sink: Arc<dyn Sink>,
     context: Arc<RunnerContext>,
     settler: Arc<Settler>,
@@ -23,7 +23,7 @@ pub(in crate::runner) struct UnreadSettler {
 }
 
 impl UnreadSettler {
-    pub(in crate::runner) fn new(
+    pub(crate) fn new(
         sink: &Arc<dyn Sink>,
         context: &Arc<RunnerContext>,
         settler: &Arc<Settler>,

@@ -17,19 +17,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_util::future::join_all;
+use jetsink_delivery::{Admitted, Gate, Screened, Skipped};
+use jetsink_disposition::RetryHistory;
+use jetsink_message::envelope::Identity;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
-use crate::delivery::{Admitted, Gate, Screened, Skipped};
-use crate::disposition::RetryHistory;
-use crate::message::envelope::Identity;
-use crate::runner::batch_log::CheckLog;
-use crate::runner::context::RunnerContext;
-use crate::runner::dead_letters::{Parking, RejectionEvent};
-use crate::runner::queues::KeyOrder;
-use crate::runner::settlement::Settler;
-use crate::runner::work::{PendingRetry, Work};
+use crate::batch_log::CheckLog;
+use crate::context::RunnerContext;
+use crate::dead_letters::{Parking, RejectionEvent};
+use crate::queues::KeyOrder;
+use crate::settlement::Settler;
+use crate::work::{PendingRetry, Work};
 
 /// How many messages one task of the blocking pool checks. This takes some milliseconds.
 const CHUNK_SIZE: usize = 64;
@@ -75,7 +75,7 @@ struct LimitedGate {
 }
 
 /// Runs the checks of a pipeline.
-pub(in crate::runner) struct Checker {
+pub(crate) struct Checker {
     gate: Arc<dyn Gate>,
     /// Limits how many chunks a slow gate checks at once: one for each core.
     gate_threads: Semaphore,
@@ -88,7 +88,7 @@ pub(in crate::runner) struct Checker {
 }
 
 impl Checker {
-    pub(in crate::runner) fn new(
+    pub(crate) fn new(
         gate: &Arc<dyn Gate>,
         max_bytes: usize,
         key_order: Option<Arc<KeyOrder>>,
@@ -254,9 +254,8 @@ impl LimitedGate {
             }
             Work::New(received) => {
                 // In tests a message with this payload crashes the process.
-                #[cfg(feature = "testing")]
                 if received.envelope().payload.as_ref() == b"BOOM" {
-                    crate::base::failpoint::hit("gate.boom");
+                    jetsink_base::failpoint::hit("gate.boom");
                 }
                 let screened = received.screen(&*self.gate);
                 if let Screened::Admitted(record) = &screened
@@ -321,11 +320,12 @@ mod tests {
     use std::sync::Mutex;
     use std::thread::ThreadId;
 
-    use super::*;
-    use crate::delivery::{Judgement, Verdict};
-    use crate::message::record::Record;
+    use jetsink_delivery::{Judgement, Verdict};
+    use jetsink_doubles::builders::{self, Deliver as _};
+    use jetsink_message::envelope::builder;
+    use jetsink_message::record::Record;
 
-    use crate::testing::builders;
+    use super::*;
 
     /// Rejects every third message, panics at one message, and notes the threads that run the
     /// checks.
@@ -359,7 +359,7 @@ mod tests {
 
     fn work() -> Vec<Work> {
         (1..=1000)
-            .map(|sequence| Work::New(builders::envelope(sequence).received()))
+            .map(|sequence| Work::New(builder::envelope(sequence).received()))
             .collect()
     }
 

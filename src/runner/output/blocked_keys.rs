@@ -4,17 +4,17 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use jetsink_delivery::{NewerWrites, Origin, WeakKeyClaim};
+use jetsink_disposition::{Absence, AbsenceEvidence, DEFAULT_LIMIT, GiveUpAfter, MAX_IN_A_ROW};
 use tokio::time::Instant;
 
 use super::round::{Bypass, HeldAck};
 use super::{FinishedTask, Output, OutputPhase};
-use crate::delivery::{NewerWrites, Origin, WeakKeyClaim};
-use crate::disposition::{Absence, AbsenceEvidence, DEFAULT_LIMIT, GiveUpAfter, MAX_IN_A_ROW};
-use crate::runner::work::{PendingRetry, Work};
+use crate::work::{PendingRetry, Work};
 
 impl Output {
     /// Shortens the default wait of a blocked key.
-    pub(in crate::runner) const fn note_backfill(&mut self) {
+    pub(crate) const fn note_backfill(&mut self) {
         self.bypass_rule.note_backfill();
     }
 
@@ -57,7 +57,7 @@ impl Output {
     }
 
     /// Acknowledges the held messages before which everything of their key is settled.
-    pub(in crate::runner) fn send_held_acks(&mut self) {
+    pub(crate) fn send_held_acks(&mut self) {
         let Some(key_order) = &self.queues.key_order else {
             return;
         };
@@ -80,7 +80,7 @@ impl Output {
     }
 
     /// Returns how many stored messages wait for the dead letters of older messages.
-    pub(in crate::runner) const fn held_acks(&self) -> usize {
+    pub(crate) const fn held_acks(&self) -> usize {
         self.held_acks.len()
     }
 

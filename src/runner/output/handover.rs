@@ -10,13 +10,13 @@ use tokio::time::Instant;
 
 /// Decides when to ask whether other daemons pull. The timer runs for one ack wait.
 #[derive(Debug, Default)]
-pub(in crate::runner) struct Handover {
+pub(crate) struct Handover {
     /// When to ask next. `None` while the server is asked, and before the first binding.
     due: Option<Instant>,
     /// The ack wait of the current or the last durable.
     ack_wait: Duration,
     /// Whether that durable delivers to one daemon at a time.
-    pub(in crate::runner) is_pinned: bool,
+    pub(crate) is_pinned: bool,
 }
 
 impl Handover {
@@ -26,12 +26,12 @@ impl Handover {
         self.due.get_or_insert(now + ack_wait);
     }
 
-    pub(in crate::runner) fn restart_timer(&mut self, now: Instant) {
+    pub(crate) fn restart_timer(&mut self, now: Instant) {
         self.due = Some(now + self.ack_wait);
     }
 
     /// Stops the timer while the server is asked.
-    pub(in crate::runner) const fn stop_timer(&mut self) {
+    pub(crate) const fn stop_timer(&mut self) {
         self.due = None;
     }
 
@@ -39,7 +39,7 @@ impl Handover {
         self.due
     }
 
-    pub(in crate::runner) fn is_due(&self, now: Instant) -> bool {
+    pub(crate) fn is_due(&self, now: Instant) -> bool {
         self.due.is_some_and(|due| due <= now)
     }
 

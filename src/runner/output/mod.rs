@@ -17,6 +17,10 @@ mod window;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_delivery::{Committed, Received, Skipped};
+use jetsink_diagnostics::Detail;
+use jetsink_disposition::{BypassRule, Fault};
+use jetsink_telemetry::BatchEnd;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -37,10 +41,6 @@ use super::settlement::Redelivery;
 use super::unacked::MemoryLoad;
 use super::work::Work;
 use super::writer::LargeBatches;
-use crate::delivery::{Committed, Received, Skipped};
-use crate::diagnostics::Detail;
-use crate::disposition::{BypassRule, Fault};
-use crate::telemetry::BatchEnd;
 
 /// The part of the loop that gets messages into the sink.
 pub(super) struct Output {

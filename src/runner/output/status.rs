@@ -6,13 +6,13 @@
 
 use std::sync::Arc;
 
+use jetsink_diagnostics::{Detail, KnownCause};
+use jetsink_disposition::RetryCause;
 use tokio::time::Instant;
 
 use super::Output;
-use crate::diagnostics::{Detail, KnownCause};
-use crate::disposition::RetryCause;
-use crate::runner::modes::ActiveModes;
-use crate::runner::retry::{HoldReason, describe_parent_wait};
+use crate::modes::ActiveModes;
+use crate::retry::{HoldReason, describe_parent_wait};
 
 /// Advice for readiness. Messages with unclear errors can fill the memory, and then no good message
 /// can show that the sink works.
@@ -37,33 +37,33 @@ fn unclear_errors_advice(error: &Detail, has_retry_limit: bool) -> String {
 
 /// A snapshot of the output's state. A hold and the restriction to trials can overlap.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::runner) struct OutputStatus {
+pub(crate) struct OutputStatus {
     /// Why no write can begin before a probe has passed.
-    pub(in crate::runner) hold: Option<HoldReason>,
+    pub(crate) hold: Option<HoldReason>,
     /// Whether only single messages are written to test the sink, since new messages fail too.
-    pub(in crate::runner) is_trials_only: bool,
+    pub(crate) is_trials_only: bool,
     /// Whether a round is running.
-    pub(in crate::runner) is_writing: bool,
+    pub(crate) is_writing: bool,
     /// Whether messages in memory are about to be given back.
-    pub(in crate::runner) is_giving_back: bool,
+    pub(crate) is_giving_back: bool,
     /// Whether a batch is in a round or in a lane.
-    pub(in crate::runner) has_batches: bool,
+    pub(crate) has_batches: bool,
     /// Whether messages wait that may crash the process, and are written alone.
-    pub(in crate::runner) has_suspects: bool,
+    pub(crate) has_suspects: bool,
     /// Whether the output has no message.
-    pub(in crate::runner) is_idle: bool,
+    pub(crate) is_idle: bool,
 }
 
 /// Why the output is not ready, in words for operators.
-pub(in crate::runner) struct OutputProblems {
-    pub(in crate::runner) sink_down: Option<Detail>,
-    pub(in crate::runner) waiting_messages: Option<Detail>,
-    pub(in crate::runner) slow_writes: Option<Arc<str>>,
+pub(crate) struct OutputProblems {
+    pub(crate) sink_down: Option<Detail>,
+    pub(crate) waiting_messages: Option<Detail>,
+    pub(crate) slow_writes: Option<Arc<str>>,
 }
 
 impl OutputStatus {
     /// Returns whether new messages can be stored here, as far as jetsink knows.
-    pub(in crate::runner) const fn can_write(self) -> bool {
+    pub(crate) const fn can_write(self) -> bool {
         match self.hold {
             Some(HoldReason::RoutineProbe) => true,
             Some(HoldReason::Outage) => false,
@@ -73,7 +73,7 @@ impl OutputStatus {
 }
 
 impl Output {
-    pub(in crate::runner) fn status(&self) -> OutputStatus {
+    pub(crate) fn status(&self) -> OutputStatus {
         OutputStatus {
             hold: self.hold.reason(),
             is_trials_only: self.scheduler.health().is_trials_only,
@@ -86,14 +86,14 @@ impl Output {
     }
 
     /// Returns whether all writes fail here, so that another daemon should get the messages.
-    pub(in crate::runner) fn nothing_succeeds(&self) -> bool {
+    pub(crate) fn nothing_succeeds(&self) -> bool {
         // On a pinned durable, the next daemon would get the same refusals and restart the wait.
         self.scheduler.nothing_succeeds()
             && !(self.handover.is_pinned && self.waits_after_refusals())
     }
 
     /// Returns whether messages wait for the repair of a sink that responds, and refuses them.
-    pub(in crate::runner) fn waits_after_refusals(&self) -> bool {
+    pub(crate) fn waits_after_refusals(&self) -> bool {
         let refusals = &self.rounds.refusals;
         self.hold.reason() != Some(HoldReason::Outage)
             && refusals.is_open()
@@ -101,12 +101,12 @@ impl Output {
     }
 
     /// Returns whether the wait after refusals has ended, and the sink has stored nothing since.
-    pub(in crate::runner) fn has_given_up(&self) -> bool {
+    pub(crate) fn has_given_up(&self) -> bool {
         self.rounds.refusals.has_given_up()
     }
 
     /// Returns the modes that the output itself enters and leaves.
-    pub(in crate::runner) fn modes(&self, now: Instant) -> ActiveModes {
+    pub(crate) fn modes(&self, now: Instant) -> ActiveModes {
         let key_order = self.queues.key_order.as_ref();
         ActiveModes {
             hold: self.hold.is_active(),
@@ -122,7 +122,7 @@ impl Output {
 
     /// Returns whether the output is slow because of the destination, and not stuck: a long write
     /// makes progress, or the next try is not due yet.
-    pub(in crate::runner) fn waits_for_destination(&self) -> bool {
+    pub(crate) fn waits_for_destination(&self) -> bool {
         if self.running.is_writing() {
             self.rounds.writer.is_progressing()
         } else {
@@ -134,17 +134,17 @@ impl Output {
     }
 
     /// Returns how many waiting records have been in a round before.
-    pub(in crate::runner) fn attempted_count(&self) -> usize {
+    pub(crate) fn attempted_count(&self) -> usize {
         self.queues.pending_retries().count() + self.running.late_requests()
     }
 
     /// Returns whether records wait for an older message of their key.
-    pub(in crate::runner) fn has_followers(&self) -> bool {
+    pub(crate) fn has_followers(&self) -> bool {
         self.followers() > 0
     }
 
     /// Returns how many records wait for an older message of their key, or behind such a record.
-    pub(in crate::runner) fn followers(&self) -> usize {
+    pub(crate) fn followers(&self) -> usize {
         if self.is_held() {
             self.queues.lanes.len()
         } else {
@@ -153,14 +153,14 @@ impl Output {
     }
 
     /// Returns whether, in strict order, everything waits behind such a record.
-    pub(in crate::runner) fn is_held(&self) -> bool {
+    pub(crate) fn is_held(&self) -> bool {
         self.queues.lanes.is_held()
     }
 
     /// Returns how many records queue behind an older record of their key. They use the
     /// *waiting room*, the extra memory for failed messages, so that one slow key does not
     /// take the memory of all others.
-    pub(in crate::runner) fn followers_in_waiting_room(&self) -> usize {
+    pub(crate) fn followers_in_waiting_room(&self) -> usize {
         if self.context.settings.has_key_queues() {
             self.queues.followers.len()
         } else {
@@ -170,12 +170,12 @@ impl Output {
 
     /// Returns a subject whose lane holds more than its share of `permits`, the number of messages
     /// that all batches may have together.
-    pub(in crate::runner) fn subject_over_share(&self, permits: usize) -> Option<&str> {
+    pub(crate) fn subject_over_share(&self, permits: usize) -> Option<&str> {
         self.queues.lanes.subject_over_share(permits)
     }
 
     /// Updates the metrics, and what the log and readiness say about waiting messages.
-    pub(in crate::runner) fn report(&mut self) {
+    pub(crate) fn report(&mut self) {
         let status = self.status();
         self.context
             .metrics
@@ -190,18 +190,18 @@ impl Output {
     }
 
     /// Updates what readiness says about slow writes.
-    pub(in crate::runner) fn check_write_speed(&self) {
+    pub(crate) fn check_write_speed(&self) {
         self.rounds.writer.check_speed();
     }
 
     /// Whether the sink counts as down only because it refuses every message, and jetsink has given
     /// up on it.
-    pub(in crate::runner) fn is_past_limit(&self) -> bool {
+    pub(crate) fn is_past_limit(&self) -> bool {
         self.rounds.refusals.past_limit().is_some() && self.sink_down().is_none()
     }
 
     /// The texts for readiness.
-    pub(in crate::runner) fn problems(&self) -> OutputProblems {
+    pub(crate) fn problems(&self) -> OutputProblems {
         let past_limit = || self.rounds.refusals.past_limit().map(Detail::from);
         let waiting = self.wait_report.text();
         OutputProblems {

@@ -10,26 +10,22 @@
 
 use std::sync::Arc;
 
+use jetsink_disposition::RetryCause;
 use tokio::time::Instant;
 
 use super::{FinishedTask, Output, OutputPhase};
-use crate::disposition::RetryCause;
-use crate::runner::retry::{
+use crate::retry::{
     Exhaustion, LimitReached, PauseEnd, WaitingRecords, WitnessDemand, first_deadline,
     lacks_witness,
 };
-use crate::runner::work::{PendingRetry, Work};
+use crate::work::{PendingRetry, Work};
 
 /// Waiting records fill the memory if at most one in this many messages there is not waiting.
 const OTHER_MESSAGES_DIVISOR: usize = 16;
 
 impl Output {
     /// Gives up on the records whose wait has ended, and releases those whose destination works.
-    pub(in crate::runner) fn update_failed_records(
-        &mut self,
-        is_end_of_backfill: bool,
-        now: Instant,
-    ) {
+    pub(crate) fn update_failed_records(&mut self, is_end_of_backfill: bool, now: Instant) {
         self.evict_followers();
         self.update_doubted_deletes(is_end_of_backfill, now);
         if !self.queues.has_failed() {
@@ -168,7 +164,7 @@ impl Output {
     }
 
     /// Gives up on the failed records that `delivery.dead_letter_sequences` lists.
-    pub(in crate::runner) fn dead_letter_configured_sequences(&mut self) {
+    pub(crate) fn dead_letter_configured_sequences(&mut self) {
         let listed = self
             .queues
             .take_failed_by_sequence(&self.dead_letter_sequences.borrow());
@@ -226,7 +222,7 @@ impl Output {
     }
 
     /// Returns how urgently the waiting records need a new message as a witness.
-    pub(in crate::runner) fn witness_demand(&self) -> WitnessDemand {
+    pub(crate) fn witness_demand(&self) -> WitnessDemand {
         if self.running.is_writing() {
             return WitnessDemand::None;
         }

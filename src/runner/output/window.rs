@@ -20,7 +20,7 @@ const EVIDENCE_LIFETIME: Duration = Duration::from_secs(10);
 
 /// The window of one binding.
 #[derive(Debug)]
-pub(in crate::runner) struct Window {
+pub(crate) struct Window {
     /// The window of a slow sink.
     ordinary: usize,
     ceiling: usize,
@@ -42,7 +42,7 @@ struct Sample {
 }
 
 impl Window {
-    pub(in crate::runner) fn new(ordinary: usize, ceiling: usize) -> Self {
+    pub(crate) fn new(ordinary: usize, ceiling: usize) -> Self {
         Self {
             ordinary,
             ceiling,

@@ -7,10 +7,9 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use jetsink_delivery::WeakKeyClaim;
+use jetsink_message::envelope::Identity;
 use tokio::time::Instant;
-
-use crate::delivery::WeakKeyClaim;
-use crate::message::envelope::Identity;
 
 /// The name of the shared queue. Every other queue is named by its key, and no subject has this hash.
 const SHARED: u64 = 0;

@@ -17,24 +17,24 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use jetsink_delivery::{Admitted, Committed, Order, Rejected, Sink, WeakKeyClaim};
+use jetsink_message::envelope::Identity;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::claims::Claims;
-use crate::delivery::{Admitted, Committed, Order, Rejected, Sink, WeakKeyClaim};
-use crate::message::envelope::Identity;
-use crate::runner::settings::DeliverySettings;
-use crate::runner::work::PendingRetry;
+use crate::settings::DeliverySettings;
+use crate::work::PendingRetry;
 
 /// For this long, a failing record also holds back the keys that share its queue.
 const SHARED_WAIT: Duration = Duration::from_secs(2);
 
 /// The records that wait for an older record of their key.
-pub(in crate::runner) type Followers = BTreeMap<Identity, PendingRetry>;
+pub(crate) type Followers = BTreeMap<Identity, PendingRetry>;
 
 /// The two ways to keep the order of a key. The choice depends on how the sink sends records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::runner) enum OrderingRule {
+pub(crate) enum OrderingRule {
     /// The sink stores records one after another, which keeps the order while every write succeeds.
     /// So only a record that was left unstored claims its key, and one write can have several
     /// records of a key. While there is no claim, no key is computed.
@@ -46,7 +46,7 @@ pub(in crate::runner) enum OrderingRule {
 
 /// The claims of one runner. The loop and its rounds share them.
 #[derive(Debug)]
-pub(in crate::runner) struct KeyOrder {
+pub(crate) struct KeyOrder {
     sink: Arc<dyn Sink>,
     /// Whether a key has its order only within a subject, because the lanes of `order = "subject"`
     /// are independent.
@@ -61,10 +61,7 @@ pub(in crate::runner) struct KeyOrder {
 
 impl KeyOrder {
     /// Returns `None` if the sink has no keys, or no order is required.
-    pub(in crate::runner) fn new(
-        sink: &Arc<dyn Sink>,
-        settings: &DeliverySettings,
-    ) -> Option<Self> {
+    pub(crate) fn new(sink: &Arc<dyn Sink>, settings: &DeliverySettings) -> Option<Self> {
         (settings.keeps_key_order || settings.overtakes_slow_batches).then(|| Self {
             survives_failures: settings.keeps_order_after_failures(),
             rule: match settings.order {
@@ -81,13 +78,13 @@ impl KeyOrder {
         })
     }
 
-    pub(in crate::runner) const fn rule(&self) -> OrderingRule {
+    pub(crate) const fn rule(&self) -> OrderingRule {
         self.rule
     }
 
     /// Returns whether a failed record keeps its claim. If not, newer records wait only for a slow
     /// request, and overtake a record that has failed.
-    pub(in crate::runner) const fn survives_failures(&self) -> bool {
+    pub(crate) const fn survives_failures(&self) -> bool {
         self.survives_failures
     }
 
@@ -119,14 +116,14 @@ impl KeyOrder {
     }
 
     /// Returns whether any record may be written, so that no key need be computed.
-    pub(in crate::runner) fn is_clear(&self) -> bool {
+    pub(crate) fn is_clear(&self) -> bool {
         self.rule == OrderingRule::ClaimWhenUnstored
             && !self.is_interrupted()
             && self.current_claims().queues.is_empty()
     }
 
     /// Keeps newer records of its key behind a record that is not stored.
-    pub(in crate::runner) fn claim(&self, record: &mut Admitted) {
+    pub(crate) fn claim(&self, record: &mut Admitted) {
         let Some(key) = self.key_of(record) else {
             return;
         };
@@ -136,7 +133,7 @@ impl KeyOrder {
 
     /// Keeps newer records behind a message that the gate has rejected. No transform may read such
     /// a message, so its key comes from the message as it arrived.
-    pub(in crate::runner) fn claim_rejected(&self, rejected: &mut Rejected) {
+    pub(crate) fn claim_rejected(&self, rejected: &mut Rejected) {
         let key = rejected.claimed_key().or_else(|| {
             let key = self.sink.order_key(&rejected.to_record())?;
             Some(self.with_subject(key, &rejected.envelope().subject))
@@ -148,7 +145,7 @@ impl KeyOrder {
     }
 
     /// Lets other keys pass a record that has just failed again, if it has waited long enough.
-    pub(in crate::runner) fn note_failure(&self, retry: &PendingRetry) {
+    pub(crate) fn note_failure(&self, retry: &PendingRetry) {
         let last = retry.history.last;
         if last.is_some_and(|last| last.at - last.waiting_since >= SHARED_WAIT)
             && let Some(key) = retry.record.claimed_key()
@@ -157,32 +154,32 @@ impl KeyOrder {
         }
     }
 
-    pub(in crate::runner) fn note_stored(&self, committed: &[Committed]) {
+    pub(crate) fn note_stored(&self, committed: &[Committed]) {
         let stored = committed.iter().map(Committed::identity);
         self.claims.lock().note_stored(stored);
     }
 
     /// Frees the memory of all claims that have ended. Without this, a run of rejected messages
     /// would leave its claims behind until the next write.
-    pub(in crate::runner) fn remove_ended_claims(&self) {
+    pub(crate) fn remove_ended_claims(&self) {
         self.claims.lock().remove_ended();
     }
 
     /// Returns since when the record has claimed its key.
-    pub(in crate::runner) fn claimed_since(&self, record: &Admitted) -> Option<Instant> {
+    pub(crate) fn claimed_since(&self, record: &Admitted) -> Option<Instant> {
         let claims = self.claims.lock();
         let queue = claims.queue_of(record.claimed_key()?)?;
         Some(queue.get(&record.identity())?.since)
     }
 
     /// Returns whether both this record and an older record claim the same key.
-    pub(in crate::runner) fn is_follower(&self, record: &Admitted) -> bool {
+    pub(crate) fn is_follower(&self, record: &Admitted) -> bool {
         let is_behind = |key| self.has_older_claim(key, record.identity(), WeakKeyClaim::is_alive);
         record.claimed_key().is_some_and(is_behind)
     }
 
     /// Returns whether a message that is older than `identity` has such a claim on the key.
-    pub(in crate::runner) fn has_older_claim(
+    pub(crate) fn has_older_claim(
         &self,
         key: u64,
         identity: Identity,
@@ -195,7 +192,7 @@ impl KeyOrder {
     }
 
     /// Takes up to `count` followers that come directly after this record in the order of its key.
-    pub(in crate::runner) fn take_next_followers(
+    pub(crate) fn take_next_followers(
         &self,
         record: &Admitted,
         followers: &mut Followers,
@@ -219,7 +216,7 @@ impl KeyOrder {
     /// Removes and returns each record of `write` whose key is claimed by an older record, unless
     /// that older record precedes it in the same write and is sent first. With
     /// `delivery.strict`, it also removes all records behind the first such record.
-    pub(in crate::runner) fn take_overtaking(&self, write: &mut Vec<Admitted>) -> Vec<Admitted> {
+    pub(crate) fn take_overtaking(&self, write: &mut Vec<Admitted>) -> Vec<Admitted> {
         let claims = self.current_claims();
         if claims.queues.is_empty() {
             return Vec::new();
@@ -256,10 +253,7 @@ impl KeyOrder {
     /// A follower that has never failed returns to the lane once all older records of its key are
     /// there, so that they fill batches together. A failed follower is retried outside the lane, so
     /// it must wait until its claim is the oldest.
-    pub(in crate::runner) fn take_unblocked_followers(
-        &self,
-        followers: &mut Followers,
-    ) -> Vec<PendingRetry> {
+    pub(crate) fn take_unblocked_followers(&self, followers: &mut Followers) -> Vec<PendingRetry> {
         let mut unblocked = Vec::new();
         if followers.is_empty() {
             return unblocked;
@@ -295,16 +289,16 @@ impl KeyOrder {
 
     /// Makes the running rounds return their records unsent. This protects older messages that
     /// cannot have a claim: their keys are unknown before the checks, or they are given back.
-    pub(in crate::runner) fn interrupt(&self) {
+    pub(crate) fn interrupt(&self) {
         self.is_interrupted.store(true, Ordering::SeqCst);
     }
 
-    pub(in crate::runner) fn is_interrupted(&self) -> bool {
+    pub(crate) fn is_interrupted(&self) -> bool {
         self.is_interrupted.load(Ordering::SeqCst)
     }
 
     /// Ends an interruption. All messages must be back in their queues.
-    pub(in crate::runner) fn resume(&self) {
+    pub(crate) fn resume(&self) {
         self.is_interrupted.store(false, Ordering::SeqCst);
     }
 }

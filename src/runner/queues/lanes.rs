@@ -9,13 +9,13 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_delivery::{Budget, Order, Received, SinkLimits, Turn, TurnOver, TurnQueue};
+use jetsink_telemetry::BatchEnd;
 use tokio::time::Instant;
 
 use super::key_order::KeyOrder;
-use crate::delivery::{Budget, Order, Received, SinkLimits, Turn, TurnOver, TurnQueue};
-use crate::runner::settings::DeliverySettings;
-use crate::runner::work::{PendingRetry, Work};
-use crate::telemetry::BatchEnd;
+use crate::settings::DeliverySettings;
+use crate::work::{PendingRetry, Work};
 
 /// While this many batches of a lane are in flight, only a full batch can start.
 const PIPELINED_BATCHES: usize = 2;
@@ -23,14 +23,14 @@ const PIPELINED_BATCHES: usize = 2;
 /// Without `delivery.linger` a batch that is not full begins at the earliest this long after the
 /// one before it. So a message that comes alone is written at once, and at steady rates one sync
 /// and one acknowledgement serve several messages.
-pub(in crate::runner) const MIN_BATCH_INTERVAL: Duration = Duration::from_millis(5);
+pub(crate) const MIN_BATCH_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The room for messages that an idle lane keeps.
 const IDLE_CAPACITY: usize = 128;
 
 /// All lanes: one with `order = "stream"` or `"any"`, several with `"subject"`.
 #[derive(Debug)]
-pub(in crate::runner) struct Lanes {
+pub(crate) struct Lanes {
     lanes: Vec<Lane>,
     /// The limits of a batch.
     limits: Budget,
@@ -63,24 +63,24 @@ struct Lane {
 
 /// An end of the queues.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::runner) enum LaneEnd {
+pub(crate) enum LaneEnd {
     Oldest,
     Newest,
 }
 
 /// A batch that is ready for the sink.
 #[derive(Debug)]
-pub(in crate::runner) struct ReadyBatch {
-    pub(in crate::runner) work: Vec<Work>,
-    pub(in crate::runner) turn: Turn,
-    pub(in crate::runner) first_try: FirstTry,
+pub(crate) struct ReadyBatch {
+    pub(crate) work: Vec<Work>,
+    pub(crate) turn: Turn,
+    pub(crate) first_try: FirstTry,
     /// The limit that closed the batch. `None`: the batch has room for more.
-    pub(in crate::runner) limit: Option<BatchEnd>,
+    pub(crate) limit: Option<BatchEnd>,
 }
 
 impl ReadyBatch {
     /// A batch that belongs to no lane, and waits for no other.
-    pub(in crate::runner) fn out_of_turn(work: Vec<Work>) -> Self {
+    pub(crate) fn out_of_turn(work: Vec<Work>) -> Self {
         Self {
             work,
             turn: Turn::now(),
@@ -93,23 +93,23 @@ impl ReadyBatch {
 /// A batch holds this during its first try. When it is dropped, the sink can store the next batch
 /// of the lane.
 #[derive(Debug, Default)]
-pub(in crate::runner) struct FirstTry {
+pub(crate) struct FirstTry {
     turn_guard: Option<TurnOver>,
     _first_tries: Option<Arc<()>>,
     /// How many earlier batches of the lane were still in their first try when this batch began. It
     /// waits for them.
-    pub(in crate::runner) batches_ahead: u32,
+    pub(crate) batches_ahead: u32,
 }
 
 impl FirstTry {
     /// Lets the next batch begin while this batch is still being written.
-    pub(in crate::runner) fn end_turn(&mut self) {
+    pub(crate) fn end_turn(&mut self) {
         drop(self.turn_guard.take());
     }
 }
 
 impl Lanes {
-    pub(in crate::runner) fn new(
+    pub(crate) fn new(
         settings: &DeliverySettings,
         limits: SinkLimits,
         key_order: Option<&Arc<KeyOrder>>,
@@ -134,24 +134,24 @@ impl Lanes {
     }
 
     /// Sets the batch size that the bound durable and the speed of the sink allow.
-    pub(in crate::runner) fn set_batch_size(&mut self, batch_size: usize) {
+    pub(crate) fn set_batch_size(&mut self, batch_size: usize) {
         self.limits.messages = batch_size.min(self.max_records).max(1);
     }
 
     /// The largest number of records in a batch.
-    pub(in crate::runner) const fn batch_size(&self) -> usize {
+    pub(crate) const fn batch_size(&self) -> usize {
         self.limits.messages
     }
 
     /// Frees the room that a burst has left in the queues.
-    pub(in crate::runner) fn shrink(&mut self) {
+    pub(crate) fn shrink(&mut self) {
         for lane in &mut self.lanes {
             lane.queue.shrink_to(IDLE_CAPACITY);
         }
     }
 
     /// Appends a delivery to its lane.
-    pub(in crate::runner) fn push(&mut self, received: Received, now: Instant) {
+    pub(crate) fn push(&mut self, received: Received, now: Instant) {
         if let Some(lane) = self.lane_of(&received.envelope().subject) {
             lane.oldest_arrival.get_or_insert(now);
             lane.bytes += received.envelope().weight();
@@ -161,7 +161,7 @@ impl Lanes {
 
     /// Puts work back before everything newer. With `strict` the lane then waits until its failed
     /// records are due.
-    pub(in crate::runner) fn put_first(&mut self, work: Vec<Work>, now: Instant) {
+    pub(crate) fn put_first(&mut self, work: Vec<Work>, now: Instant) {
         if work.is_empty() {
             return;
         }
@@ -191,7 +191,7 @@ impl Lanes {
     }
 
     /// Takes the message that has waited longest, or the newest one.
-    pub(in crate::runner) fn take_one(&mut self, end: LaneEnd) -> Option<Work> {
+    pub(crate) fn take_one(&mut self, end: LaneEnd) -> Option<Work> {
         let sequence = |work: Option<&Work>| work.map(|work| work.envelope().stream_sequence);
         let lanes = self.lanes.iter_mut().filter(|lane| !lane.queue.is_empty());
         let lane = match end {
@@ -210,13 +210,13 @@ impl Lanes {
     }
 
     /// Whether the last message of each lane was delivered before. False if the lanes are empty.
-    pub(in crate::runner) fn ends_with_redelivery(&self) -> bool {
+    pub(crate) fn ends_with_redelivery(&self) -> bool {
         let mut newest = self.lanes.iter().filter_map(|lane| lane.queue.back());
         !self.is_empty() && newest.all(|work| work.envelope().delivery_count > 1)
     }
 
     /// Takes the next batch that can be written now, with `max_size` records at the most.
-    pub(in crate::runner) fn next_batch(
+    pub(crate) fn next_batch(
         &mut self,
         now: Instant,
         linger: Option<Duration>,
@@ -265,7 +265,7 @@ impl Lanes {
     }
 
     /// The records in the lanes that have been in a round before.
-    pub(in crate::runner) fn pending_retries(&self) -> impl Iterator<Item = &PendingRetry> {
+    pub(crate) fn pending_retries(&self) -> impl Iterator<Item = &PendingRetry> {
         self.lanes
             .iter()
             .flat_map(|lane| &lane.queue)
@@ -273,32 +273,28 @@ impl Lanes {
     }
 
     /// How many messages wait.
-    pub(in crate::runner) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.lanes.iter().map(|lane| lane.queue.len()).sum()
     }
 
     /// Whether nothing waits.
-    pub(in crate::runner) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.lanes.iter().all(|lane| lane.queue.is_empty())
     }
 
     /// Whether a strict lane waits for a record that failed.
-    pub(in crate::runner) fn is_blocked(&self) -> bool {
+    pub(crate) fn is_blocked(&self) -> bool {
         self.lanes.iter().any(|lane| lane.blocked_until.is_some())
     }
 
     /// Whether a strict lane waits for the dead letter of an older message.
-    pub(in crate::runner) fn is_held(&self) -> bool {
+    pub(crate) fn is_held(&self) -> bool {
         let key_order = self.key_order.as_deref();
         self.lanes.iter().any(|lane| lane.is_held(key_order))
     }
 
     /// When the next waiting lane can continue; always later than `now`.
-    pub(in crate::runner) fn next_wake(
-        &self,
-        now: Instant,
-        linger: Option<Duration>,
-    ) -> Option<Instant> {
+    pub(crate) fn next_wake(&self, now: Instant, linger: Option<Duration>) -> Option<Instant> {
         let blocked = self.lanes.iter().filter_map(|lane| lane.blocked_until);
         let lingering = self.lanes.iter().filter(|lane| !lane.queue.is_empty());
         blocked
@@ -308,7 +304,7 @@ impl Lanes {
     }
 
     /// Until when only a full batch can begin. `None`: a new message can begin a batch at once.
-    pub(in crate::runner) fn lingers_until(&self, linger: Option<Duration>) -> Option<Instant> {
+    pub(crate) fn lingers_until(&self, linger: Option<Duration>) -> Option<Instant> {
         if self.strict {
             return None;
         }
@@ -318,7 +314,7 @@ impl Lanes {
     }
 
     /// The subject whose lane holds more than its share of `permits`, if one does.
-    pub(in crate::runner) fn subject_over_share(&self, permits: usize) -> Option<&str> {
+    pub(crate) fn subject_over_share(&self, permits: usize) -> Option<&str> {
         if self.lanes.len() < 2 {
             return None;
         }
@@ -330,10 +326,7 @@ impl Lanes {
     }
 
     /// Takes the waiting work that is `wanted`.
-    pub(in crate::runner) fn take_if(
-        &mut self,
-        mut wanted: impl FnMut(&Work) -> bool,
-    ) -> Vec<Work> {
+    pub(crate) fn take_if(&mut self, mut wanted: impl FnMut(&Work) -> bool) -> Vec<Work> {
         let mut taken = Vec::new();
         for lane in &mut self.lanes {
             let (matching, remaining): (VecDeque<_>, VecDeque<_>) =

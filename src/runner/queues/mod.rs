@@ -9,17 +9,17 @@ mod lanes;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use jetsink_delivery::{Received, SinkLimits};
+use jetsink_disposition::{Absence, Awaits, Destination, RetryCause};
 use tokio::time::Instant;
 
 use self::key_order::Followers;
 pub(super) use self::key_order::{KeyOrder, OrderingRule};
 use self::lanes::Lanes;
 pub(super) use self::lanes::{FirstTry, LaneEnd, MIN_BATCH_INTERVAL, ReadyBatch};
-use crate::delivery::{Received, SinkLimits};
-use crate::disposition::{Absence, Awaits, Destination, RetryCause};
-use crate::runner::delivery_count::suspect_from;
-use crate::runner::settings::DeliverySettings;
-use crate::runner::work::{PendingRetry, Work};
+use crate::delivery_count::suspect_from;
+use crate::settings::DeliverySettings;
+use crate::work::{PendingRetry, Work};
 
 /// Each waiting message is in one of these queues.
 #[derive(Debug)]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::disposition::{Destination, RetryCause};
+use jetsink_disposition::{Destination, RetryCause};
 
 /// With this many destinations given up, the whole sink counts as down.
 const MAX_DESTINATIONS: usize = 100;
@@ -11,7 +11,7 @@ const MAX_FAILURES_IN_A_ROW: usize = 2000;
 
 /// The failures after which a replay goes on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum FailurePolicy {
+pub enum FailurePolicy {
     /// The first failure ends the replay.
     End,
     /// Any failure gives up the record's destination, since the order of its records matters.
@@ -149,8 +149,9 @@ impl Failures {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_disposition::RetryCause::{SinkDown, Throttled, Unclear};
+
     use super::FailurePolicy::{End, PassDestinations, PassRecords};
-    use super::RetryCause::{SinkDown, Throttled, Unclear};
     use super::*;
 
     const fn failure(destination: Destination, cause: RetryCause) -> LoneFailure {

@@ -10,10 +10,15 @@ mod failures;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::activity::Activity;
+use jetsink_delivery::{Admitted, BoxFuture, Committed, Recalled, Received, Rejected, Sink};
+use jetsink_disposition::RetryCause;
+use jetsink_message::envelope::{Envelope, Identity};
+use jetsink_telemetry::Metrics;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::failures::FailurePolicy;
+pub use self::failures::FailurePolicy;
 use self::failures::{EndCause, Failures, LoneFailure};
 use super::context::RunnerContext;
 use super::dead_letters::DeadLetters;
@@ -22,11 +27,6 @@ use super::parts::RunnerParts;
 use super::ports::Ports;
 use super::settings::DeliverySettings;
 use super::work::PendingRetry;
-use crate::base::activity::Activity;
-use crate::delivery::{Admitted, BoxFuture, Committed, Recalled, Received, Rejected, Sink};
-use crate::disposition::RetryCause;
-use crate::message::envelope::{Envelope, Identity};
-use crate::telemetry::Metrics;
 
 const MAX_BATCH_SIZE: usize = 200;
 const MAX_BATCH_BYTES: usize = 4 << 20;
@@ -38,7 +38,7 @@ const MIN_RECALL_TIMEOUT: Duration = Duration::from_secs(10);
 const THROTTLED_RETRIES: u64 = 8;
 
 /// Checks messages, and writes them in batches.
-pub(crate) struct Replay {
+pub struct Replay {
     /// Records that have passed the checks, for the next [`flush`](Self::flush).
     batch: Vec<Admitted>,
     bytes: usize,
@@ -55,7 +55,7 @@ pub(crate) struct Replay {
 
 /// What [`Replay::add`] has done with a message.
 #[derive(Debug)]
-pub(crate) enum Added {
+pub enum Added {
     /// It is in the batch.
     Batched,
     /// The sink has it already.
@@ -68,23 +68,23 @@ pub(crate) enum Added {
 
 /// The results of a batch. A record that is in none of the lists is not stored.
 #[derive(Debug, Default)]
-pub(crate) struct Flushed {
-    pub(crate) stored: Vec<Committed>,
-    pub(crate) refused: Vec<Rejected>,
+pub struct Flushed {
+    pub stored: Vec<Committed>,
+    pub refused: Vec<Rejected>,
     /// The records that have failed alone too, with their errors.
-    pub(crate) failed: Vec<(Identity, Arc<str>)>,
+    pub failed: Vec<(Identity, Arc<str>)>,
     /// Whether one of them got a response that names no cause, such as HTTP's 500.
-    pub(crate) has_unclear_response: bool,
+    pub has_unclear_response: bool,
     /// How many records were left out, because another record of their destination has failed.
-    pub(crate) left_out: u64,
+    pub left_out: u64,
     /// Why the rest was given up after the last of `failed`.
-    pub(crate) error: Option<WriteError>,
+    pub error: Option<WriteError>,
 }
 
 /// The sink fails without refusing the records, so that the replay ends.
 #[derive(Debug, thiserror::Error)]
 #[error("the {sink} sink: {detail}{}", .cause.remark())]
-pub(crate) struct WriteError {
+pub struct WriteError {
     sink: &'static str,
     detail: Arc<str>,
     cause: EndCause,
@@ -93,13 +93,13 @@ pub(crate) struct WriteError {
 
 impl WriteError {
     /// Whether the same records can succeed once the destination is back.
-    pub(crate) const fn is_outage(&self) -> bool {
+    pub const fn is_outage(&self) -> bool {
         self.is_outage
     }
 
     /// Whether later records can succeed without the failed records. If many destinations are down,
     /// that is not known.
-    pub(crate) fn may_spare_later_records(&self) -> bool {
+    pub fn may_spare_later_records(&self) -> bool {
         !self.is_outage || self.cause != EndCause::Sink
     }
 }
@@ -107,10 +107,10 @@ impl WriteError {
 /// The sink does not say in time whether it has a message.
 #[derive(Debug, thiserror::Error)]
 #[error("the sink cannot say whether it has the message")]
-pub(crate) struct RecallError;
+pub struct RecallError;
 
 /// Decides immediately before each try whether a record is still written.
-pub(crate) trait WriteCheck: Send {
+pub trait WriteCheck: Send {
     fn permits(&mut self, record: Identity) -> BoxFuture<'_, bool>;
 }
 
@@ -125,7 +125,7 @@ impl WriteCheck for PermitAll {
 impl Replay {
     /// Creates a replay with the rate limit, the order, the batch limits and the write timeout of
     /// `delivery`. The order applies within each batch.
-    pub(crate) fn new(
+    pub fn new(
         ports: Ports,
         delivery: &DeliverySettings,
         policy: FailurePolicy,
@@ -163,17 +163,17 @@ impl Replay {
     }
 
     /// Returns how long a replay with these settings waits for the response to a request.
-    pub(crate) fn write_timeout(delivery: &DeliverySettings) -> Duration {
+    pub fn write_timeout(delivery: &DeliverySettings) -> Duration {
         delivery.write_timeout.max(MIN_WRITE_TIMEOUT)
     }
 
     /// Lets the replay begin no request once `stop` is cancelled.
-    pub(crate) fn stop_on(&mut self, stop: CancellationToken) {
+    pub fn stop_on(&mut self, stop: CancellationToken) {
         self.stop = stop;
     }
 
     /// Returns whether the batch can take this message. It cannot have the same message twice.
-    pub(crate) fn has_room_for(&self, envelope: &Envelope) -> bool {
+    pub fn has_room_for(&self, envelope: &Envelope) -> bool {
         let identity = envelope.identity();
         self.batch.len() < self.max_records
             && self.bytes + envelope.weight() <= self.max_bytes
@@ -184,7 +184,7 @@ impl Replay {
     }
 
     /// Checks a message and adds it to the batch, unless the sink has it already.
-    pub(crate) async fn add(&mut self, received: Received) -> Result<Added, RecallError> {
+    pub async fn add(&mut self, received: Received) -> Result<Added, RecallError> {
         let received = match received.recall(&*self.sink, self.recall_timeout).await {
             Recalled::Stored(proof) => return Ok(Added::AlreadyStored(proof)),
             Recalled::Unknown(received) => *received,
@@ -194,7 +194,7 @@ impl Replay {
     }
 
     /// As [`add`](Self::add), for a message that is known to be missing: the sink is not asked.
-    pub(crate) async fn add_missing(&mut self, received: Received) -> Added {
+    pub async fn add_missing(&mut self, received: Received) -> Added {
         if let Some(record) = self.rounds.check(received).await {
             self.bytes += record.envelope().weight();
             self.batch.push(record);
@@ -206,12 +206,12 @@ impl Replay {
 
     /// Writes the batch. Each record that fails gets another try alone, since the cause may have
     /// been another record, or may have passed.
-    pub(crate) async fn flush(&mut self) -> Flushed {
+    pub async fn flush(&mut self) -> Flushed {
         self.flush_checked(&mut PermitAll).await
     }
 
     /// As [`flush`](Self::flush), but drops each record that `check` no longer permits.
-    pub(crate) async fn flush_checked(&mut self, check: &mut dyn WriteCheck) -> Flushed {
+    pub async fn flush_checked(&mut self, check: &mut dyn WriteCheck) -> Flushed {
         let mut batch = std::mem::take(&mut self.batch);
         self.bytes = 0;
         let mut flushed = Flushed::default();
@@ -321,17 +321,17 @@ impl Replay {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_base::clock::SystemClock;
+    use jetsink_base::reason::ReasonCode;
+    use jetsink_delivery::{
+        Guarantee, Order, SinkLimits, SinkProfile, Turn, WriteBatch, WriteReport,
+    };
+    use jetsink_disposition::{Fault, Refusal};
+    use jetsink_doubles::builders::{Deliver as _, OpenGate};
+    use jetsink_message::envelope::builder;
     use parking_lot::Mutex;
 
     use super::*;
-    use crate::base::clock::SystemClock;
-    use crate::base::reason::ReasonCode;
-    use crate::delivery::{
-        Guarantee, Order, SinkLimits, SinkProfile, Turn, WriteBatch, WriteReport,
-    };
-    use crate::disposition::{Fault, Refusal};
-    use crate::stages::{Gate, GateSettings};
-    use crate::testing::builders;
 
     /// The fault of a whole write, given its stream sequences and the number of writes before it.
     type Script = fn(&[u64], usize) -> Option<Fault>;
@@ -382,7 +382,7 @@ mod tests {
             writes: Mutex::new(0),
         });
         let ports = Ports {
-            gate: Arc::new(Gate::open(GateSettings::default()).unwrap()),
+            gate: Arc::new(OpenGate),
             sink: Arc::clone(&sink) as Arc<dyn Sink>,
             clock: Arc::new(SystemClock),
             spans: None,
@@ -405,10 +405,10 @@ mod tests {
         (mut replay, sink): (Replay, Arc<ScriptedSink>),
     ) -> (Flushed, usize) {
         for sequence in 1..=count {
-            let received = builders::envelope(sequence).received();
+            let received = builder::envelope(sequence).received();
             assert!(replay.has_room_for(received.envelope()));
             assert!(matches!(replay.add(received).await, Ok(Added::Batched)));
-            assert!(!replay.has_room_for(&builders::envelope(sequence).build()));
+            assert!(!replay.has_room_for(&builder::envelope(sequence).build()));
         }
         let flushed = replay.flush().await;
         assert_eq!(
@@ -501,8 +501,8 @@ mod tests {
             };
             let (mut replay, _) = open(|_, _| None, &delivery, FailurePolicy::End);
             assert_eq!(replay.context.settings.write_timeout.as_secs(), expected);
-            replay.add_missing(builders::envelope(1).received()).await;
-            assert!(!replay.has_room_for(&builders::envelope(2).build()));
+            replay.add_missing(builder::envelope(1).received()).await;
+            assert!(!replay.has_room_for(&builder::envelope(2).build()));
         }
     }
 

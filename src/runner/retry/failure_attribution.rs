@@ -10,6 +10,16 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::log_throttle::LogThrottle;
+use jetsink_delivery::{Admitted, Committed, Origin, WeakKeyClaim};
+use jetsink_diagnostics::{Detail, KnownCause};
+use jetsink_disposition::backpressure::DeferReason;
+use jetsink_disposition::{
+    Absence, Awaits, Destination, DestinationState, Exemption, FailureScope, Fault, FirstTries,
+    RetryCause, RetryDecision, RetryHistory, RetryLimit, RetryRules, Symptom, WaitLimits,
+    next_step, step_after_hold_back,
+};
+use jetsink_message::envelope::Identity;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
@@ -17,32 +27,22 @@ use tracing::{debug, info, warn};
 use super::refusals::{self, FailedRecords};
 use super::verdicts::{Exhaustion, Verdicts};
 use super::write_stats::{OUTAGE_THRESHOLD, RecordFailure, WriteStats};
-use crate::base::log_throttle::LogThrottle;
-use crate::delivery::{Admitted, Committed, Origin, WeakKeyClaim};
-use crate::diagnostics::{Detail, KnownCause};
-use crate::disposition::backpressure::DeferReason;
-use crate::disposition::{
-    Absence, Awaits, Destination, DestinationState, Exemption, FailureScope, Fault, FirstTries,
-    RetryCause, RetryDecision, RetryHistory, RetryLimit, RetryRules, Symptom, WaitLimits,
-    next_step, step_after_hold_back,
-};
-use crate::message::envelope::Identity;
-use crate::runner::context::RunnerContext;
-use crate::runner::dead_letters::Parking;
-use crate::runner::queues::KeyOrder;
-use crate::runner::settings::TemporaryFailureAction;
-use crate::runner::settlement::Settler;
-use crate::runner::waiting::RetryWait;
-use crate::runner::work::PendingRetry;
-use crate::runner::writer::SinkWriter;
+use crate::context::RunnerContext;
+use crate::dead_letters::Parking;
+use crate::queues::KeyOrder;
+use crate::settings::TemporaryFailureAction;
+use crate::settlement::Settler;
+use crate::waiting::RetryWait;
+use crate::work::PendingRetry;
+use crate::writer::SinkWriter;
 
 /// Decides what follows from failed writes. All rounds share it.
-pub(in crate::runner) struct FailureAttribution {
-    pub(in crate::runner) write_stats: Arc<Mutex<WriteStats>>,
+pub(crate) struct FailureAttribution {
+    pub(crate) write_stats: Arc<Mutex<WriteStats>>,
     /// Makes dead letters of the records that jetsink gives up on.
-    pub(in crate::runner) verdicts: Verdicts,
+    pub(crate) verdicts: Verdicts,
     /// The keys whose newer records must wait. `None` unless each key keeps its order.
-    pub(in crate::runner) key_order: Option<Arc<KeyOrder>>,
+    pub(crate) key_order: Option<Arc<KeyOrder>>,
     /// Allows one line about a failed write every 10 seconds.
     log_throttle: LogThrottle<10>,
     context: Arc<RunnerContext>,
@@ -52,26 +52,26 @@ pub(in crate::runner) struct FailureAttribution {
 }
 
 /// The facts about a write that are needed to assess its failures.
-pub(in crate::runner) struct AssessedWrite<'a> {
-    pub(in crate::runner) histories: &'a HashMap<Identity, RetryHistory>,
+pub(crate) struct AssessedWrite<'a> {
+    pub(crate) histories: &'a HashMap<Identity, RetryHistory>,
     /// The write had only one record.
-    pub(in crate::runner) is_single: bool,
-    pub(in crate::runner) began: Instant,
+    pub(crate) is_single: bool,
+    pub(crate) began: Instant,
 }
 
 /// The decisions about the unstored records of a write, without the rejected records.
 #[derive(Debug, Default)]
-pub(in crate::runner) struct FailureAssessment {
-    pub(in crate::runner) waiting: Vec<PendingRetry>,
-    pub(in crate::runner) given_back: Vec<PendingRetry>,
+pub(crate) struct FailureAssessment {
+    pub(crate) waiting: Vec<PendingRetry>,
+    pub(crate) given_back: Vec<PendingRetry>,
     /// Records that the sink has, although their writes failed.
-    pub(in crate::runner) already_stored: Vec<Committed>,
+    pub(crate) already_stored: Vec<Committed>,
     /// Why the sink cannot be reached, if it cannot.
-    pub(in crate::runner) hold: Option<Detail>,
-    pub(in crate::runner) has_failure: bool,
+    pub(crate) hold: Option<Detail>,
+    pub(crate) has_failure: bool,
     /// Whether a failure may concern the whole sink, and not only one partition or a destination
     /// that is known to fail.
-    pub(in crate::runner) may_be_outage: bool,
+    pub(crate) may_be_outage: bool,
 }
 
 /// The values that all failures of one write share.
@@ -139,7 +139,7 @@ impl AssessedWrite<'_> {
 }
 
 impl FailureAttribution {
-    pub(in crate::runner) fn new(
+    pub(crate) fn new(
         context: &Arc<RunnerContext>,
         writer: &Arc<SinkWriter>,
         settler: &Arc<Settler>,
@@ -158,7 +158,7 @@ impl FailureAttribution {
     }
 
     /// The settings of the decision, with the limits that the bound stream allows.
-    pub(in crate::runner) fn rules(&self) -> RetryRules {
+    pub(crate) fn rules(&self) -> RetryRules {
         let settings = &self.context.settings;
         let preserves_messages = self.settler.dead_letters_preserve_messages();
         let exemption = if settings.strict {
@@ -180,7 +180,7 @@ impl FailureAttribution {
     }
 
     /// Lets a delete wait that has not found its document. That is no failure, so jetsink stays ready.
-    pub(in crate::runner) fn doubt_absence(
+    pub(crate) fn doubt_absence(
         &self,
         record: Admitted,
         detail: &str,
@@ -217,7 +217,7 @@ impl FailureAttribution {
     }
 
     /// Adds a write to the write statistics, and decides about each record that it has not stored.
-    pub(in crate::runner) async fn assess(
+    pub(crate) async fn assess(
         &self,
         write: &AssessedWrite<'_>,
         committed: &[Committed],

@@ -9,14 +9,14 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
+use jetsink_disposition::{Awaits, ParentWait, RetryCause, RetryHistory, RetryRules};
 use tokio::time::Instant;
 
 use super::scheduler::MAX_WRITES_PER_ROUND;
 use super::write_stats::{LimitReached, WriteStats};
-use crate::disposition::{Awaits, ParentWait, RetryCause, RetryHistory, RetryRules};
-use crate::runner::delays::Delays;
-use crate::runner::queues::Queues;
-use crate::runner::work::{PendingRetry, Work};
+use crate::delays::Delays;
+use crate::queues::Queues;
+use crate::work::{PendingRetry, Work};
 
 /// When memory is needed, at most one in this many waiting records is dead-lettered at once.
 const EVICTION_DIVISOR: usize = 8;
@@ -26,7 +26,7 @@ const WITNESS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How urgently the waiting records, which have filled the memory, need a new message as a witness.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::runner) enum WitnessDemand {
+pub(crate) enum WitnessDemand {
     None,
     /// A witness would help, but some memory must stay free for later witnesses.
     Useful,
@@ -35,16 +35,16 @@ pub(in crate::runner) enum WitnessDemand {
 }
 
 /// The queues of the waiting records, with the statistics and the rules that end their waits.
-pub(in crate::runner) struct WaitingRecords<'a> {
-    pub(in crate::runner) queues: &'a mut Queues,
-    pub(in crate::runner) write_stats: &'a mut WriteStats,
-    pub(in crate::runner) rules: RetryRules,
-    pub(in crate::runner) now: Instant,
+pub(crate) struct WaitingRecords<'a> {
+    pub(crate) queues: &'a mut Queues,
+    pub(crate) write_stats: &'a mut WriteStats,
+    pub(crate) rules: RetryRules,
+    pub(crate) now: Instant,
 }
 
 impl WaitingRecords<'_> {
     /// Returns the records of destinations that work again to the other retries.
-    pub(in crate::runner) fn release_recovered(&mut self) {
+    pub(crate) fn release_recovered(&mut self) {
         let destinations = &self.write_stats.destinations;
         let Queues {
             backlogs, retries, ..
@@ -63,7 +63,7 @@ impl WaitingRecords<'_> {
 
     /// Moves records to the backlog of their destination if that has turned out to fail since their
     /// last try, which can be long ago after a `Retry-After`.
-    pub(in crate::runner) fn join_backlogs(&mut self) {
+    pub(crate) fn join_backlogs(&mut self) {
         let destinations = &self.write_stats.destinations;
         if destinations.failing().is_empty() {
             return;
@@ -79,7 +79,7 @@ impl WaitingRecords<'_> {
     }
 
     /// Takes the records of the destinations that jetsink has given up.
-    pub(in crate::runner) fn take_given_up(&mut self) -> Vec<PendingRetry> {
+    pub(crate) fn take_given_up(&mut self) -> Vec<PendingRetry> {
         let mut taken = Vec::new();
         for (destination, records) in &mut self.queues.backlogs {
             if let Some(given_up_at) = self.write_stats.destinations.given_up_at(*destination) {
@@ -100,10 +100,7 @@ impl WaitingRecords<'_> {
 
     /// Takes one record of each destination whose trial is due, as the work of one round. Also
     /// returns when the next trial is due.
-    pub(in crate::runner) fn take_trials(
-        &mut self,
-        delays: &Delays,
-    ) -> (Vec<Work>, Option<Instant>) {
+    pub(crate) fn take_trials(&mut self, delays: &Delays) -> (Vec<Work>, Option<Instant>) {
         let WriteStats {
             destinations,
             availability_stats,
@@ -134,7 +131,7 @@ impl WaitingRecords<'_> {
     /// Takes the oldest records that can become dead letters early, if their memory `is_needed`. A
     /// record that is at fault for unclear errors always qualifies. Other records that are at
     /// fault, or whose destination is, qualify once `delivery.give_up_after` has ended a pause.
-    pub(in crate::runner) fn make_room(&mut self, is_needed: bool) -> Vec<PendingRetry> {
+    pub(crate) fn make_room(&mut self, is_needed: bool) -> Vec<PendingRetry> {
         let limit = &mut self.write_stats.limit_reached;
         if *limit == LimitReached::JustNow {
             *limit = if is_needed {
@@ -169,7 +166,7 @@ impl WaitingRecords<'_> {
     /// Returns the records to their lanes whose wait for a repair or for a parent row has ended.
     /// They are written once more, so that a sink that has gone down or was repaired meanwhile
     /// causes no dead letter.
-    pub(in crate::runner) fn retry_after_wait(&mut self, refusal_waits: impl Fn(u64) -> bool) {
+    pub(crate) fn retry_after_wait(&mut self, refusal_waits: impl Fn(u64) -> bool) {
         let now = self.now;
         let has_expired = |retry: &PendingRetry| {
             retry
@@ -197,7 +194,7 @@ impl WaitingRecords<'_> {
     }
 
     /// Takes the records that are at fault for unclear errors, if no other record waits.
-    pub(in crate::runner) fn take_if_all_are_at_fault(&mut self) -> Vec<PendingRetry> {
+    pub(crate) fn take_if_all_are_at_fault(&mut self) -> Vec<PendingRetry> {
         let is_at_fault = |retry: &PendingRetry| {
             retry.history.is_at_fault
                 && retry.history.cause() == Some(RetryCause::Unclear)
@@ -212,7 +209,7 @@ impl WaitingRecords<'_> {
 }
 
 /// Returns the earliest time at which `delivery.give_up_after` ends the wait of a record, if any.
-pub(in crate::runner) fn first_deadline(
+pub(crate) fn first_deadline(
     queues: &Queues,
     write_stats: &WriteStats,
     rules: &RetryRules,
@@ -237,7 +234,7 @@ pub(in crate::runner) fn first_deadline(
 }
 
 /// Returns whether a record or its destination needs a witness before its next failure can count.
-pub(in crate::runner) fn lacks_witness(queues: &Queues, write_stats: &WriteStats) -> bool {
+pub(crate) fn lacks_witness(queues: &Queues, write_stats: &WriteStats) -> bool {
     let WriteStats {
         destinations,
         availability_stats,

@@ -4,14 +4,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_diagnostics::Detail;
+use jetsink_disposition::Fault;
 use tokio::time::Instant;
 use tracing::info;
 
 use super::circuit::Circuit;
-use crate::diagnostics::Detail;
-use crate::disposition::Fault;
-use crate::runner::context::RunnerContext;
-use crate::runner::writer::SinkWriter;
+use crate::context::RunnerContext;
+use crate::writer::SinkWriter;
 
 /// The longest delay between probes during a stop. The usual backoff can outlast the stop, which
 /// would lose the messages that the stream has removed, although the sink works again.
@@ -19,7 +19,7 @@ const MAX_DELAY_DURING_STOP: Duration = Duration::from_secs(1);
 
 /// Whether the output is on hold, and when it probes the sink.
 #[derive(Debug)]
-pub(in crate::runner) struct Hold {
+pub(crate) struct Hold {
     /// The timer of the probes: closed while writes can begin, open between probes, and half-open
     /// during a probe.
     circuit: Circuit,
@@ -35,7 +35,7 @@ pub(in crate::runner) struct Hold {
 
 /// Why the output is on hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::runner) enum HoldReason {
+pub(crate) enum HoldReason {
     /// Nothing has failed. jetsink has just started, or has written nothing for a while, and probes
     /// the sink before it pulls. Each useless pull raises the delivery counts, and during a long
     /// outage with many restarts the messages would reach their crash limit.
@@ -47,14 +47,14 @@ pub(in crate::runner) enum HoldReason {
 /// What the result of a probe has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
-pub(in crate::runner) enum HoldChange {
+pub(crate) enum HoldChange {
     None,
     OutageBegan,
     OutageEnded,
 }
 
 impl Hold {
-    pub(in crate::runner) fn new(writer: &Arc<SinkWriter>, context: &Arc<RunnerContext>) -> Self {
+    pub(crate) fn new(writer: &Arc<SinkWriter>, context: &Arc<RunnerContext>) -> Self {
         Self {
             circuit: Circuit::default(),
             reason: HoldReason::RoutineProbe,
@@ -65,25 +65,25 @@ impl Hold {
         }
     }
 
-    pub(in crate::runner) const fn is_active(&self) -> bool {
+    pub(crate) const fn is_active(&self) -> bool {
         !self.circuit.is_closed()
     }
 
-    pub(in crate::runner) fn reason(&self) -> Option<HoldReason> {
+    pub(crate) fn reason(&self) -> Option<HoldReason> {
         self.is_active().then_some(self.reason)
     }
 
     /// Returns the text for readiness while the sink counts as down.
-    pub(in crate::runner) fn sink_down(&self) -> Option<Detail> {
+    pub(crate) fn sink_down(&self) -> Option<Detail> {
         self.sink_down.clone()
     }
 
-    pub(in crate::runner) const fn next_probe(&self) -> Option<Instant> {
+    pub(crate) const fn next_probe(&self) -> Option<Instant> {
         self.circuit.next_trial()
     }
 
     /// Holds because the sink is down. Does nothing during another hold.
-    pub(in crate::runner) fn begin_outage(&mut self, detail: Detail) -> HoldChange {
+    pub(crate) fn begin_outage(&mut self, detail: Detail) -> HoldChange {
         if self.is_active() {
             return HoldChange::None;
         }
@@ -101,7 +101,7 @@ impl Hold {
 
     /// Probes the sink before pulling more. A probe can hang like a write, so it is timed like one.
     /// Does nothing during a hold, which has a probe of its own.
-    pub(in crate::runner) fn begin_routine_probe(&mut self, now: Instant) {
+    pub(crate) fn begin_routine_probe(&mut self, now: Instant) {
         if self.is_active() {
             return;
         }
@@ -111,7 +111,7 @@ impl Hold {
     }
 
     /// Lets writes begin without the result of a routine probe.
-    pub(in crate::runner) fn skip_routine_probe(&mut self) {
+    pub(crate) fn skip_routine_probe(&mut self) {
         if self.reason() == Some(HoldReason::RoutineProbe) {
             self.circuit.close();
             self.writer.end_call(false);
@@ -119,7 +119,7 @@ impl Hold {
     }
 
     /// Probes often from now on, since little time is left.
-    pub(in crate::runner) fn begin_stop(&mut self, now: Instant) {
+    pub(crate) fn begin_stop(&mut self, now: Instant) {
         self.max_delay = MAX_DELAY_DURING_STOP;
         if let Some(due) = self.next_probe() {
             self.circuit.open_until(due.min(now + self.max_delay));
@@ -127,12 +127,12 @@ impl Hold {
     }
 
     /// Returns whether a probe is due. The caller must start it, and pass on its result.
-    pub(in crate::runner) fn take_due_probe(&mut self, now: Instant) -> bool {
+    pub(crate) fn take_due_probe(&mut self, now: Instant) -> bool {
         self.circuit.begin_trial(now)
     }
 
     /// Ends the hold if the probe has passed, and otherwise schedules the next probe.
-    pub(in crate::runner) fn note_probe(&mut self, result: Result<(), Fault>) -> HoldChange {
+    pub(crate) fn note_probe(&mut self, result: Result<(), Fault>) -> HoldChange {
         if !self.is_active() {
             return HoldChange::None;
         }
@@ -170,12 +170,12 @@ impl Hold {
     }
 
     /// Resets the delay between probes, because the sink has stored a record.
-    pub(in crate::runner) const fn note_commit(&mut self) {
+    pub(crate) const fn note_commit(&mut self) {
         self.circuit.reset_backoff();
     }
 
     /// Clears the reason `sink_down`, unless a hold is active.
-    pub(in crate::runner) fn clear_sink_down(&mut self) {
+    pub(crate) fn clear_sink_down(&mut self) {
         if !self.is_active() {
             self.sink_down = None;
         }

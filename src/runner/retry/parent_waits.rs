@@ -6,19 +6,19 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_delivery::Committed;
+use jetsink_disposition::{Fault, MissingParents, ParentWait, Refusal, RetryHistory, WaitLimits};
+use jetsink_message::envelope::Identity;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::refusals::{self, FailedRecords};
 use super::wait_report::describe_no_limit;
-use crate::delivery::Committed;
-use crate::disposition::{Fault, MissingParents, ParentWait, Refusal, RetryHistory, WaitLimits};
-use crate::message::envelope::Identity;
-use crate::runner::dead_letters::Parking;
+use crate::dead_letters::Parking;
 
 /// The waits for parent rows. All rounds share it.
 #[derive(Debug)]
-pub(in crate::runner) struct ParentWaits {
+pub(crate) struct ParentWaits {
     state: Mutex<MissingParents>,
     parking: Arc<Parking>,
 }
@@ -30,7 +30,7 @@ enum ParentObservation {
 }
 
 impl ParentWaits {
-    pub(in crate::runner) fn new(parking: &Arc<Parking>) -> Self {
+    pub(crate) fn new(parking: &Arc<Parking>) -> Self {
         Self {
             state: Mutex::default(),
             parking: Arc::clone(parking),
@@ -41,7 +41,7 @@ impl ParentWaits {
     /// whose wait is over. Returns the failures of all records that were not rejected. With a
     /// `limit`, the caller must already have found out which records of a failed batch lack their
     /// parents. `setting` is the name of that limit, for the dead letter.
-    pub(in crate::runner) fn sort_out(
+    pub(crate) fn sort_out(
         &self,
         committed: &[Committed],
         failed: FailedRecords,
@@ -82,7 +82,7 @@ impl ParentWaits {
 }
 
 /// The advice for readiness while records wait for their parent rows.
-pub(in crate::runner) fn describe_parent_wait(limits: &WaitLimits) -> String {
+pub(crate) fn describe_parent_wait(limits: &WaitLimits) -> String {
     let end = match limits.missing_parent {
         Some(_) => &format!(
             "until {} has passed, and then become dead letters",

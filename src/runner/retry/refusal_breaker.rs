@@ -7,9 +7,8 @@
 
 use std::time::Duration;
 
+use jetsink_disposition::{DEFAULT_LIMIT, MAX_IN_A_ROW};
 use tokio::time::Instant;
-
-use crate::disposition::{DEFAULT_LIMIT, MAX_IN_A_ROW};
 
 /// The refusals of a sink since it last showed that it works.
 #[derive(Clone, Copy, Debug, Default)]

@@ -5,30 +5,30 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use jetsink_base::log_throttle::LogThrottle;
+use jetsink_delivery::{Admitted, Committed, Origin};
+use jetsink_disposition::{Fault, Refusal, WaitLimits};
+use jetsink_message::envelope::REDRIVE_COUNT_HEADER;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::error;
 
 use super::refusal_breaker::{RefusalBreaker, SuccessfulWrite};
 use super::wait_report::{describe_no_limit, format_deadline};
-use crate::base::log_throttle::LogThrottle;
-use crate::delivery::{Admitted, Committed, Origin};
-use crate::disposition::{Fault, Refusal, WaitLimits};
-use crate::message::envelope::REDRIVE_COUNT_HEADER;
-use crate::runner::context::RunnerContext;
-use crate::runner::dead_letters::{Parking, RejectionEvent};
-use crate::runner::writer::SinkWriter;
+use crate::context::RunnerContext;
+use crate::dead_letters::{Parking, RejectionEvent};
+use crate::writer::SinkWriter;
 
 /// What readiness says once jetsink has given up on a sink that refuses everything.
 const PAST_LIMIT_TEXT: &str = "the sink refuses nearly every message, and delivery.give_up_after has passed: \
     refused messages become dead letters at once, until the sink or the producer is repaired";
 
 /// Records with their faults.
-pub(in crate::runner) type FailedRecords = Vec<(Admitted, Fault)>;
+pub(crate) type FailedRecords = Vec<(Admitted, Fault)>;
 
 /// Rejects refused records, or lets them wait. All rounds share it.
 #[derive(Debug)]
-pub(in crate::runner) struct Refusals {
+pub(crate) struct Refusals {
     state: Mutex<RefusalBreaker>,
     /// Whether the sink has stored a message since the start, so that its settings fit some
     /// messages.
@@ -42,7 +42,7 @@ pub(in crate::runner) struct Refusals {
 
 /// The state that the writes of one batch, a *round*, share about their refusals.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::runner) struct RoundRefusals {
+pub(crate) struct RoundRefusals {
     /// When the round began.
     began: Instant,
     /// Whether refused messages are rejected without a wait, for example because the sink has shown
@@ -53,7 +53,7 @@ pub(in crate::runner) struct RoundRefusals {
 }
 
 impl Refusals {
-    pub(in crate::runner) fn new(
+    pub(crate) fn new(
         context: &Arc<RunnerContext>,
         writer: &Arc<SinkWriter>,
         parking: &Arc<Parking>,
@@ -68,7 +68,7 @@ impl Refusals {
         }
     }
 
-    pub(in crate::runner) fn begin_round(&self, are_final: bool) -> RoundRefusals {
+    pub(crate) fn begin_round(&self, are_final: bool) -> RoundRefusals {
         RoundRefusals {
             began: Instant::now(),
             are_final,
@@ -76,49 +76,49 @@ impl Refusals {
         }
     }
 
-    pub(in crate::runner) fn begin_write(&self, round: &mut RoundRefusals) {
+    pub(crate) fn begin_write(&self, round: &mut RoundRefusals) {
         round.before_write = *self.state.lock();
     }
 
-    pub(in crate::runner) fn note_new_binding(&self) {
+    pub(crate) fn note_new_binding(&self) {
         self.state.lock().forget_sequences();
     }
 
     /// Returns a function that says whether the refused message with a stream sequence still waits.
-    pub(in crate::runner) fn still_waits(&self, now: Instant) -> impl Fn(u64) -> bool + use<> {
+    pub(crate) fn still_waits(&self, now: Instant) -> impl Fn(u64) -> bool + use<> {
         let state = *self.state.lock();
         move |sequence| state.must_wait(sequence, now)
     }
 
     /// Returns whether the sink has stored nothing since a mass refusal.
-    pub(in crate::runner) fn is_open(&self) -> bool {
+    pub(crate) fn is_open(&self) -> bool {
         self.state.lock().is_open()
     }
 
     /// Returns whether newer messages may pass a refused message of their key to end a mass
     /// refusal. The refused message then needs its dead letter at once, so the earlier letters must
     /// be confirmed.
-    pub(in crate::runner) fn may_be_overtaken(&self) -> bool {
+    pub(crate) fn may_be_overtaken(&self) -> bool {
         self.is_open() && self.context.unacked.usage().parked.messages == 0
     }
 
     /// Returns whether the limit has passed, and the sink has stored nothing since the mass
     /// refusal.
-    pub(in crate::runner) fn has_given_up(&self) -> bool {
+    pub(crate) fn has_given_up(&self) -> bool {
         let state = self.state.lock();
         state.is_open() && state.is_past_limit(Instant::now())
     }
 
     /// Returns the text for readiness after the limit, until the sink stores a message or the
     /// refusals end.
-    pub(in crate::runner) fn past_limit(&self) -> Option<&'static str> {
+    pub(crate) fn past_limit(&self) -> Option<&'static str> {
         (self.has_given_up() && !self.state.lock().have_refusals_ceased(Instant::now()))
             .then_some(PAST_LIMIT_TEXT)
     }
 
     /// Rejects the refused records of one write that need not wait. Returns all other failures, in
     /// the order of the write.
-    pub(in crate::runner) async fn sort_out(
+    pub(crate) async fn sort_out(
         &self,
         committed: &[Committed],
         failed: FailedRecords,
@@ -220,7 +220,7 @@ impl Refusals {
 
     /// Converts a refusal into an outage of the sink, so that its record waits and is tried again.
     /// The text says when the wait ends.
-    pub(in crate::runner) fn as_outage(&self, refusal: &Fault, limits: &WaitLimits) -> Fault {
+    pub(crate) fn as_outage(&self, refusal: &Fault, limits: &WaitLimits) -> Fault {
         let deadline = self.state.lock().deadline();
         let end = match (deadline, limits.exemption) {
             (Some(deadline), _) => format!(

@@ -12,15 +12,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::backoff::Backoff;
 use tokio::time::Instant;
 use tracing::{error, info, warn};
 
 use super::circuit::Circuit;
-use crate::base::backoff::Backoff;
-use crate::runner::context::RunnerContext;
-use crate::runner::dead_letters::Parking;
-use crate::runner::delays::Delays;
-use crate::runner::modes::{RejectionBreakerMode, TRIAL_SIZE};
+use crate::context::RunnerContext;
+use crate::dead_letters::Parking;
+use crate::delays::Delays;
+use crate::modes::{RejectionBreakerMode, TRIAL_SIZE};
 
 /// Delays between trials. A person needs minutes to repair a producer, and then jetsink must resume
 /// soon.
@@ -34,7 +34,7 @@ const BACKOFF: Backoff = Backoff {
 
 /// The pauses that rejected messages cause.
 #[derive(Debug)]
-pub(in crate::runner) struct RejectionBreaker {
+pub(crate) struct RejectionBreaker {
     /// The pause of `dead_letter.breaker`. Its trial checks and writes a few new messages.
     rejections: Circuit,
     /// The text for readiness while that circuit is not closed.
@@ -48,13 +48,13 @@ pub(in crate::runner) struct RejectionBreaker {
 
 /// The result of a trial of the open breaker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::runner) enum TrialResult {
+pub(crate) enum TrialResult {
     Passed,
     Failed,
 }
 
 impl RejectionBreaker {
-    pub(in crate::runner) fn new(parking: &Arc<Parking>, context: &Arc<RunnerContext>) -> Self {
+    pub(crate) fn new(parking: &Arc<Parking>, context: &Arc<RunnerContext>) -> Self {
         Self {
             rejections: Circuit::default(),
             detail: None,
@@ -65,23 +65,23 @@ impl RejectionBreaker {
     }
 
     /// Returns whether `dead_letter.breaker` lets only its trials through.
-    pub(in crate::runner) const fn is_open(&self) -> bool {
+    pub(crate) const fn is_open(&self) -> bool {
         !self.rejections.is_closed()
     }
 
     /// Returns the text for readiness while the breaker is open.
-    pub(in crate::runner) fn detail(&self) -> Option<Arc<str>> {
+    pub(crate) fn detail(&self) -> Option<Arc<str>> {
         self.detail.clone()
     }
 
     /// Returns the time at which the next trial can begin. `None` during a trial, and while the
     /// breaker is closed.
-    pub(in crate::runner) const fn next_trial(&self) -> Option<Instant> {
+    pub(crate) const fn next_trial(&self) -> Option<Instant> {
         self.rejections.next_trial()
     }
 
     /// Returns the breaker's mode, which depends on whether the output `is_writing`.
-    pub(in crate::runner) const fn mode(&self, is_writing: bool) -> RejectionBreakerMode {
+    pub(crate) const fn mode(&self, is_writing: bool) -> RejectionBreakerMode {
         if !self.is_open() {
             RejectionBreakerMode::Closed
         } else if self.next_trial().is_some() || is_writing {
@@ -92,7 +92,7 @@ impl RejectionBreaker {
     }
 
     /// Stops the flow if too many messages have just been rejected. Returns whether it has.
-    pub(in crate::runner) fn open_if_tripped(&mut self, now: Instant) -> bool {
+    pub(crate) fn open_if_tripped(&mut self, now: Instant) -> bool {
         let window = &self.parking.rejections;
         if self.is_open() || !window.is_tripped() {
             return false;
@@ -119,7 +119,7 @@ impl RejectionBreaker {
         true
     }
 
-    pub(in crate::runner) fn begin_trial_if_due(&mut self, now: Instant) {
+    pub(crate) fn begin_trial_if_due(&mut self, now: Instant) {
         if self.rejections.begin_trial(now) {
             info!(
                 "jetsink has stopped pulling because it rejected too many messages. Now it pulls a few, to see whether it still rejects them"
@@ -131,7 +131,7 @@ impl RejectionBreaker {
 
     /// Ends the trial after a round, and closes the breaker if it has passed. Returns `None` if
     /// there is no trial, or it has checked no message yet.
-    pub(in crate::runner) fn end_trial(&mut self, now: Instant) -> Option<TrialResult> {
+    pub(crate) fn end_trial(&mut self, now: Instant) -> Option<TrialResult> {
         if !self.rejections.is_half_open() {
             return None;
         }
@@ -161,7 +161,7 @@ impl RejectionBreaker {
 
     /// Publishes the oldest withheld dead letters, at growing intervals, while a trial gets no
     /// message.
-    pub(in crate::runner) fn make_room(&mut self, now: Instant) {
+    pub(crate) fn make_room(&mut self, now: Instant) {
         if !self.rejections.is_half_open() {
             return;
         }
@@ -188,7 +188,7 @@ fn backoff(delays: &Delays) -> impl FnOnce(u32) -> Duration {
 #[cfg(test)]
 impl RejectionBreaker {
     /// Without a `next_trial`, a trial is running.
-    pub(in crate::runner) fn pretend_open(&mut self, next_trial: Option<Instant>) {
+    pub(crate) fn pretend_open(&mut self, next_trial: Option<Instant>) {
         self.detail = Some("why".into());
         match next_trial {
             Some(until) => self.rejections.open_until(until),

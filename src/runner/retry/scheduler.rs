@@ -12,18 +12,17 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
+use jetsink_diagnostics::Detail;
+use jetsink_disposition::{Awaits, RetryCause, RetryHistory};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::info;
 
 use super::circuit::Circuit;
 use super::write_stats::{OUTAGE_THRESHOLD, SinkHealth, WriteStats};
-use crate::diagnostics::Detail;
-use crate::disposition::{Awaits, RetryCause, RetryHistory};
-use crate::runner::context::RunnerContext;
-use crate::runner::queues::LaneEnd;
-use crate::runner::queues::Queues;
-use crate::runner::work::{PendingRetry, Work};
+use crate::context::RunnerContext;
+use crate::queues::{LaneEnd, Queues};
+use crate::work::{PendingRetry, Work};
 
 /// The most writes in one round of records that are written in small batches.
 pub(super) const MAX_WRITES_PER_ROUND: usize = 32;
@@ -36,7 +35,7 @@ const SHARED_LOOKAHEAD_GROWTH: usize = 2;
 
 /// Chooses the failed records for further rounds, and the time for those rounds.
 #[derive(Debug)]
-pub(in crate::runner) struct RetryScheduler {
+pub(crate) struct RetryScheduler {
     /// The timer of the trials. A write that stores nothing opens it, and a stored message closes
     /// it. It is half-open during a trial.
     circuit: Circuit,
@@ -66,22 +65,22 @@ struct TrialSeries {
 
 /// How a round has ended.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::runner) struct RoundResult {
-    pub(in crate::runner) was_trial: bool,
+pub(crate) struct RoundResult {
+    pub(crate) was_trial: bool,
     /// Its last write has stored nothing, although the sink can be reached.
-    pub(in crate::runner) has_failed: bool,
+    pub(crate) has_failed: bool,
     /// That write had an unclear error.
-    pub(in crate::runner) is_unclear: bool,
+    pub(crate) is_unclear: bool,
 }
 
 /// What the output must do after a failed round.
 #[derive(Clone, Copy, Debug, Default)]
 #[must_use]
-pub(in crate::runner) struct FollowUp {
+pub(crate) struct FollowUp {
     /// The failures have only begun, so it is too early to hand messages over to other daemons.
-    pub(in crate::runner) postpones_handover: bool,
+    pub(crate) postpones_handover: bool,
     /// Writes that time out can mean a sink that hangs, and then a hold is right.
-    pub(in crate::runner) needs_probe: bool,
+    pub(crate) needs_probe: bool,
 }
 
 impl TrialSeries {
@@ -97,7 +96,7 @@ impl TrialSeries {
 }
 
 impl RetryScheduler {
-    pub(in crate::runner) fn new(
+    pub(crate) fn new(
         sink_name: &'static str,
         write_stats: Arc<Mutex<WriteStats>>,
         context: &Arc<RunnerContext>,
@@ -112,17 +111,17 @@ impl RetryScheduler {
         }
     }
 
-    pub(in crate::runner) fn health(&self) -> SinkHealth {
+    pub(crate) fn health(&self) -> SinkHealth {
         self.write_stats.lock().health(self.context.settings.strict)
     }
 
     /// The last error since the last success.
-    pub(in crate::runner) fn last_error(&self) -> Option<Detail> {
+    pub(crate) fn last_error(&self) -> Option<Detail> {
         self.write_stats.lock().last_error.clone()
     }
 
     /// Returns whether the sink seems down, or has failed a trial and stored nothing since.
-    pub(in crate::runner) fn nothing_succeeds(&self) -> bool {
+    pub(crate) fn nothing_succeeds(&self) -> bool {
         // The first failure is the write that opened the circuit.
         let has_failed_trial = self.circuit.failures() > 1;
         let health = self.health();
@@ -131,7 +130,7 @@ impl RetryScheduler {
 
     /// Returns how many more messages the next trial wants to choose from. Returns `None` while
     /// ordinary batches are written too.
-    pub(in crate::runner) fn wanted_for_trial(&self, queues: &Queues) -> Option<usize> {
+    pub(crate) fn wanted_for_trial(&self, queues: &Queues) -> Option<usize> {
         let lanes = &queues.lanes;
         self.health().is_trials_only.then(|| {
             // After a restart the server delivers the messages first that were failing before it.
@@ -145,25 +144,20 @@ impl RetryScheduler {
     }
 
     /// Shrinks the read-ahead after a handover, since other daemons can store those messages.
-    pub(in crate::runner) const fn reset_lookahead(&mut self) {
+    pub(crate) const fn reset_lookahead(&mut self) {
         self.series.lookahead = 1;
         self.series.is_shared = true;
     }
 
     /// Returns the time at which a trial can become due.
-    pub(in crate::runner) fn wake_times(&self) -> impl Iterator<Item = Instant> {
+    pub(crate) fn wake_times(&self) -> impl Iterator<Item = Instant> {
         let next_trial = self.circuit.next_trial();
         next_trial.into_iter().chain([self.series.next_new_message])
     }
 
     /// Returns whether the waiting records can only be decided if another message comes. Records
     /// whose partition is down count only if their wait `has_limit`.
-    pub(in crate::runner) fn needs_witness(
-        &self,
-        queues: &Queues,
-        is_ack_all: bool,
-        has_limit: bool,
-    ) -> bool {
+    pub(crate) fn needs_witness(&self, queues: &Queues, is_ack_all: bool, has_limit: bool) -> bool {
         if !queues.lanes.is_empty() {
             return self.wanted_for_trial(queues).is_some_and(|more| more > 0);
         }
@@ -183,7 +177,7 @@ impl RetryScheduler {
     }
 
     /// Sets the time of the next trial after a round.
-    pub(in crate::runner) fn note_round(&mut self, round: RoundResult, now: Instant) -> FollowUp {
+    pub(crate) fn note_round(&mut self, round: RoundResult, now: Instant) -> FollowUp {
         self.restart_after_success(now);
         if !round.has_failed {
             if round.was_trial {
@@ -243,7 +237,7 @@ impl RetryScheduler {
     }
 
     /// Notes the end of the probe that [`FollowUp::needs_probe`] asked for.
-    pub(in crate::runner) const fn end_probe(&mut self) {
+    pub(crate) const fn end_probe(&mut self) {
         self.is_probing = false;
     }
 
@@ -273,7 +267,7 @@ impl RetryScheduler {
 
     /// Returns the records that failed only because the sink was down to their lanes, after a probe
     /// has passed. They go before all newer messages, so an outage does not change the order.
-    pub(in crate::runner) fn retry_after_hold(&mut self, queues: &mut Queues, now: Instant) {
+    pub(crate) fn retry_after_hold(&mut self, queues: &mut Queues, now: Instant) {
         self.allow_trial();
         if !self.health().is_trials_only {
             return_to_lanes(queues, now, |retry| retry.due <= now);
@@ -283,7 +277,7 @@ impl RetryScheduler {
     /// Takes the records that are due and have a reason for another try, as the work of
     /// `max_rounds` rounds at the most. Records that never failed while others were stored go back
     /// to their lanes instead.
-    pub(in crate::runner) fn take_retries(
+    pub(crate) fn take_retries(
         &self,
         queues: &mut Queues,
         max_rounds: usize,
@@ -326,7 +320,7 @@ impl RetryScheduler {
     }
 
     /// Takes the messages of a trial, if one is due and a round `may_start`.
-    pub(in crate::runner) fn take_trial(
+    pub(crate) fn take_trial(
         &mut self,
         queues: &mut Queues,
         may_start: bool,
@@ -399,7 +393,7 @@ impl RetryScheduler {
 /// Returns how many untried messages a trial takes beside these waiting ones. A refusal comes
 /// quickly, and often from a sink that works, so each refused trial searches further for a good
 /// message.
-pub(in crate::runner) fn trial_width<'a>(waiting: impl Iterator<Item = &'a RetryHistory>) -> usize {
+pub(crate) fn trial_width<'a>(waiting: impl Iterator<Item = &'a RetryHistory>) -> usize {
     let refusals = waiting
         .filter(|history| history.was_refused)
         .map(|history| history.failures)

@@ -6,24 +6,24 @@
 
 use std::sync::Arc;
 
+use jetsink_base::reason::{ErrorType, ReasonCode, Stage};
+use jetsink_delivery::{Admitted, Committed, LookupResult, Rejection};
+use jetsink_disposition::RetryHistory;
 use tracing::warn;
 
-use crate::base::reason::{ErrorType, ReasonCode, Stage};
-use crate::delivery::{Admitted, Committed, LookupResult, Rejection};
-use crate::disposition::RetryHistory;
-use crate::runner::context::RunnerContext;
-use crate::runner::dead_letters::{Parking, RejectionEvent};
-use crate::runner::writer::SinkWriter;
+use crate::context::RunnerContext;
+use crate::dead_letters::{Parking, RejectionEvent};
+use crate::writer::SinkWriter;
 
 /// Rejects the records that jetsink gives up on, each with its reason code.
-pub(in crate::runner) struct Verdicts {
+pub(crate) struct Verdicts {
     writer: Arc<SinkWriter>,
     parking: Arc<Parking>,
     context: Arc<RunnerContext>,
 }
 
 /// What has become of a record whose attempts are exhausted.
-pub(in crate::runner) enum Exhaustion {
+pub(crate) enum Exhaustion {
     Rejected,
     /// The sink has the record, although its writes seemed to fail.
     Stored(Committed),
@@ -32,7 +32,7 @@ pub(in crate::runner) enum Exhaustion {
 }
 
 impl Verdicts {
-    pub(in crate::runner) fn new(
+    pub(crate) fn new(
         writer: &Arc<SinkWriter>,
         parking: &Arc<Parking>,
         context: &Arc<RunnerContext>,
@@ -45,7 +45,7 @@ impl Verdicts {
     }
 
     /// Takes the record off the list of waiting messages, and returns its last error.
-    pub(in crate::runner) fn take_error(&self, record: &Admitted) -> Arc<str> {
+    pub(crate) fn take_error(&self, record: &Admitted) -> Arc<str> {
         let identity = record.identity();
         self.context.unacked.with_waiting(|waiting| {
             let error = waiting.error_of(&identity).unwrap_or_default();
@@ -55,7 +55,7 @@ impl Verdicts {
     }
 
     /// Rejects a record whose attempts are exhausted, unless the sink has it.
-    pub(in crate::runner) async fn exhaust(
+    pub(crate) async fn exhaust(
         &self,
         record: Admitted,
         history: &RetryHistory,
@@ -83,7 +83,7 @@ impl Verdicts {
 
     /// Rejects a record that failed just before a newer message of its key was stored, with the
     /// sequence `stored`. Returns the proof if the record needs no dead letter.
-    pub(in crate::runner) async fn bypass(
+    pub(crate) async fn bypass(
         &self,
         record: Admitted,
         error: &str,
@@ -108,14 +108,14 @@ impl Verdicts {
 
     /// Rejects a record whose wait for its destination has ended. The sink is not asked whether it
     /// has the record, since a destination that fails would not respond.
-    pub(in crate::runner) fn destination_failed(&self, record: Admitted) {
+    pub(crate) fn destination_failed(&self, record: Admitted) {
         let error = self.take_error(&record);
         self.destination_failed_with(record, &error);
     }
 
     /// Rejects a record with the given error of its destination. The record may never have been
     /// sent.
-    pub(in crate::runner) fn destination_failed_with(&self, record: Admitted, error: &str) {
+    pub(crate) fn destination_failed_with(&self, record: Admitted, error: &str) {
         let detail = format!(
             "its destination kept failing for longer than delivery.give_up_after; the last error: {error}"
         );
@@ -126,7 +126,7 @@ impl Verdicts {
 
     /// Gives up on a record that the operator has listed in `delivery.dead_letter_sequences`.
     /// Returns the proof if the sink has the record after all.
-    pub(in crate::runner) async fn abandon(&self, record: Admitted) -> Option<Committed> {
+    pub(crate) async fn abandon(&self, record: Admitted) -> Option<Committed> {
         let record = match self.writer.recall(record).await {
             LookupResult::Stored(committed) => return Some(committed),
             // The operator has decided. At worst the message is in the sink too.

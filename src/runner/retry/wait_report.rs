@@ -4,22 +4,22 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::clock::Clock;
+use jetsink_diagnostics::Detail;
+use jetsink_disposition::backpressure::Pacer;
+use jetsink_disposition::{Exemption, GiveUpAfter};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
-use crate::base::clock::Clock;
-use crate::diagnostics::Detail;
-use crate::disposition::backpressure::Pacer;
-use crate::disposition::{Exemption, GiveUpAfter};
-use crate::runner::context::RunnerContext;
-use crate::runner::settings::DeliverySettings;
-use crate::runner::waiting::WaitLogEntry;
+use crate::context::RunnerContext;
+use crate::settings::DeliverySettings;
+use crate::waiting::WaitLogEntry;
 
 /// How often the waiting messages are examined.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// What readiness says about the waiting messages.
-pub(in crate::runner) struct WaitReport {
+pub(crate) struct WaitReport {
     text: Option<Detail>,
     refreshed: Instant,
     /// The last pause with its text, which would otherwise change with each reading of the clock.
@@ -29,7 +29,7 @@ pub(in crate::runner) struct WaitReport {
 
 /// What ends a pause of the flow, which waiting messages have caused by filling the memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::runner) enum PauseEnd {
+pub(crate) enum PauseEnd {
     /// `delivery.give_up_after`, at this time.
     Limit(Instant),
     /// Only the recovery of the destination, since the limit is not set for this failure, or cannot
@@ -38,7 +38,7 @@ pub(in crate::runner) enum PauseEnd {
 }
 
 impl WaitReport {
-    pub(in crate::runner) fn new(context: &Arc<RunnerContext>, now: Instant) -> Self {
+    pub(crate) fn new(context: &Arc<RunnerContext>, now: Instant) -> Self {
         Self {
             text: None,
             refreshed: now,
@@ -47,13 +47,13 @@ impl WaitReport {
         }
     }
 
-    pub(in crate::runner) fn text(&self) -> Option<Detail> {
+    pub(crate) fn text(&self) -> Option<Detail> {
         self.text.clone()
     }
 
     /// Updates the text, the log and the metrics. `is_outage` says that nothing is stored, which has a
     /// warning of its own, even if the sink can be reached.
-    pub(in crate::runner) fn refresh(
+    pub(crate) fn refresh(
         &mut self,
         pacer: &Pacer,
         is_sink_down: bool,

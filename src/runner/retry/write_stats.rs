@@ -13,16 +13,15 @@
 
 use std::time::Duration;
 
-use tokio::time::Instant;
-
-use crate::diagnostics::Detail;
-use crate::disposition::{
+use jetsink_diagnostics::Detail;
+use jetsink_disposition::{
     Destination, DestinationState, DestinationTracker, FailureScope, FirstTries, FirstTryStats,
     Observation, RetryCause, RetryHistory, RetryRules, Symptom,
 };
+use tokio::time::Instant;
 
 /// After this many failed writes of new messages in a row, jetsink suspects the sink.
-pub(in crate::runner) const OUTAGE_THRESHOLD: u32 = 3;
+pub(crate) const OUTAGE_THRESHOLD: u32 = 3;
 /// A shorter time without a stored message can be a run of bad messages, so it is no total outage.
 const MIN_OUTAGE: Duration = Duration::from_secs(5);
 /// How long jetsink remembers that the sink has said "down" for some messages only.
@@ -30,25 +29,25 @@ const PARTLY_DOWN_LIFETIME: Duration = Duration::from_secs(60);
 
 /// The statistics of one sink. The rounds update them, and the loop reads them to plan retries.
 #[derive(Debug)]
-pub(in crate::runner) struct WriteStats {
+pub(crate) struct WriteStats {
     /// Writes that stored something.
-    pub(in crate::runner) successes: u64,
+    pub(crate) successes: u64,
     /// When the last of them ended, or the runner began.
-    pub(in crate::runner) last_success: Instant,
+    pub(crate) last_success: Instant,
     /// The latest time at which one of them began.
-    pub(in crate::runner) success_began: Option<Instant>,
+    pub(crate) success_began: Option<Instant>,
     /// Failed writes of new messages since the last success. A sink that says it is down adds
     /// [`OUTAGE_THRESHOLD`] at once.
-    pub(in crate::runner) failures_in_a_row: u32,
+    pub(crate) failures_in_a_row: u32,
     /// The last of these errors.
-    pub(in crate::runner) last_error: Option<Detail>,
+    pub(crate) last_error: Option<Detail>,
     /// The first tries that were stored or had an unclear error: the baseline for such errors.
-    pub(in crate::runner) unclear_stats: FirstTryStats,
+    pub(crate) unclear_stats: FirstTryStats,
     /// The first tries with any result: the baseline for busy failures and for destinations.
-    pub(in crate::runner) availability_stats: FirstTryStats,
+    pub(crate) availability_stats: FirstTryStats,
     /// The destinations whose last try has failed.
-    pub(in crate::runner) destinations: DestinationTracker,
-    pub(in crate::runner) limit_reached: LimitReached,
+    pub(crate) destinations: DestinationTracker,
+    pub(crate) limit_reached: LimitReached,
     /// Set when a redelivered message fails individually the first time that this process writes
     /// it. Cleared when a redelivered message is stored.
     pub(super) redeliveries_fail: bool,
@@ -60,19 +59,19 @@ pub(in crate::runner) struct WriteStats {
 
 /// One reading of the statistics, so that no round changes them in the middle of a decision.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::runner) struct SinkHealth {
+pub(crate) struct SinkHealth {
     /// The number of writes that stored something.
     pub(super) successes: u64,
     /// Whether so many new messages have failed in a row that jetsink suspects the sink.
-    pub(in crate::runner) seems_down: bool,
+    pub(crate) seems_down: bool,
     /// Whether only single messages are written to test the sink. With `delivery.strict`, the first
     /// failed record is retried instead.
-    pub(in crate::runner) is_trials_only: bool,
+    pub(crate) is_trials_only: bool,
 }
 
 /// What `delivery.give_up_after` has done since the start or the last total outage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::runner) enum LimitReached {
+pub(crate) enum LimitReached {
     No,
     /// The limit has caused a dead letter since the loop last checked.
     JustNow,
@@ -83,19 +82,19 @@ pub(in crate::runner) enum LimitReached {
 
 /// One failure of one record, as its write shows it.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::runner) struct RecordFailure {
-    pub(in crate::runner) cause: RetryCause,
-    pub(in crate::runner) destination: Destination,
+pub(crate) struct RecordFailure {
+    pub(crate) cause: RetryCause,
+    pub(crate) destination: Destination,
     /// `Shared` if several records failed together, without a separate result for each.
-    pub(in crate::runner) scope: FailureScope,
+    pub(crate) scope: FailureScope,
     /// False if the record got "down", and the probe has failed too.
-    pub(in crate::runner) is_reachable: bool,
+    pub(crate) is_reachable: bool,
     /// All destinations throttle, so throttling says nothing against this one.
-    pub(in crate::runner) all_throttle: bool,
+    pub(crate) all_throttle: bool,
 }
 
 impl WriteStats {
-    pub(in crate::runner) fn new(now: Instant) -> Self {
+    pub(crate) fn new(now: Instant) -> Self {
         Self {
             successes: 0,
             last_success: now,
@@ -123,7 +122,7 @@ impl WriteStats {
 
     /// Adds one write, with its first tries that were stored or had an unclear error. The caller
     /// updates `availability_stats`, which also needs the busy tries.
-    pub(in crate::runner) fn add(&mut self, unclear_tries: &FirstTries, has_stored: bool) {
+    pub(crate) fn add(&mut self, unclear_tries: &FirstTries, has_stored: bool) {
         self.unclear_stats.observe(unclear_tries);
         if !has_stored {
             return;
@@ -143,17 +142,17 @@ impl WriteStats {
     /// Returns whether a redelivered message has probably been waiting before a restart: such
     /// messages fail, and the sink has stored others. Thousands of them can come before the first
     /// new one.
-    pub(in crate::runner) const fn probably_failed_before_restart(&self, deliveries: u64) -> bool {
+    pub(crate) const fn probably_failed_before_restart(&self, deliveries: u64) -> bool {
         deliveries > 1 && self.redeliveries_fail_despite_successes()
     }
 
-    pub(in crate::runner) const fn redeliveries_fail_despite_successes(&self) -> bool {
+    pub(crate) const fn redeliveries_fail_despite_successes(&self) -> bool {
         self.redeliveries_fail && self.successes > 0
     }
 
     /// Returns how much a new message's failure adds to `failures_in_a_row`, if its write stored
     /// nothing.
-    pub(in crate::runner) fn weight_of(&self, cause: RetryCause, now: Instant) -> u32 {
+    pub(crate) fn weight_of(&self, cause: RetryCause, now: Instant) -> u32 {
         let is_partly_down = self
             .partly_down_at
             .is_some_and(|time| now.duration_since(time) < PARTLY_DOWN_LIFETIME);
@@ -165,7 +164,7 @@ impl WriteStats {
     }
 
     /// Adds the weight of a write that stored nothing.
-    pub(in crate::runner) fn add_failed_write(&mut self, weight: u32, now: Instant) {
+    pub(crate) fn add_failed_write(&mut self, weight: u32, now: Instant) {
         self.failures_in_a_row = self.failures_in_a_row.saturating_add(weight);
         if self.failures_in_a_row >= OUTAGE_THRESHOLD {
             self.note_outage(now);
@@ -173,19 +172,19 @@ impl WriteStats {
     }
 
     /// Notes that the whole sink seems down, until it stores a message.
-    pub(in crate::runner) fn note_outage(&mut self, now: Instant) {
+    pub(crate) fn note_outage(&mut self, now: Instant) {
         self.outage_began.get_or_insert(now);
     }
 
     /// Returns whether the whole sink has seemed down since it last stored a message.
-    pub(in crate::runner) const fn has_outage(&self) -> bool {
+    pub(crate) const fn has_outage(&self) -> bool {
         self.outage_began.is_some()
     }
 
     /// Adds a failure to the record's history and to that of its destination. Returns the facts for
     /// the caller's decision: chiefly whether the failure counts against the record, whether its
     /// destination is failing, and the earliest time from which a wait is measured (`clock_start`).
-    pub(in crate::runner) fn note_failure(
+    pub(crate) fn note_failure(
         &mut self,
         history: &mut RetryHistory,
         failure: RecordFailure,
@@ -248,7 +247,7 @@ impl WriteStats {
 
     /// Notes that a destination has not stored a message. `affects_all`: all other destinations
     /// throttle too.
-    pub(in crate::runner) fn note_symptom(
+    pub(crate) fn note_symptom(
         &mut self,
         destination: Destination,
         symptom: Symptom,
@@ -270,7 +269,7 @@ impl WriteStats {
     }
 
     /// Notes a dead letter that `delivery.give_up_after` has made.
-    pub(in crate::runner) fn note_limit_reached(&mut self) {
+    pub(crate) fn note_limit_reached(&mut self) {
         if self.limit_reached == LimitReached::No {
             self.limit_reached = LimitReached::JustNow;
         }

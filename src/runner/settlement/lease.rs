@@ -4,12 +4,12 @@
 
 use std::time::Duration;
 
+use jetsink_delivery::Confirm;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::ownership::Ownership;
-use crate::delivery::Confirm;
-use crate::runner::context::RunnerContext;
-use crate::runner::delivery_count::may_let_lease_expire;
+use crate::context::RunnerContext;
+use crate::delivery_count::may_let_lease_expire;
 
 /// How often to check for a binding while there is none.
 const BINDING_POLL_INTERVAL: Duration = Duration::from_millis(100);

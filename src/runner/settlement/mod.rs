@@ -12,6 +12,13 @@ mod sender;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_delivery::{
+    CommitProof, Committed, Confirm, DeadLetterProof, DeadLettered, Marker, Presence, Settlement,
+    SkipProof, Skipped,
+};
+use jetsink_disposition::RetryHistory;
+use jetsink_message::envelope::Identity;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
@@ -24,13 +31,6 @@ use super::freeze::FreezeDetector;
 use super::ports::Ports;
 use super::returned_histories::ReturnedHistories;
 use super::work::Work;
-use crate::base::clock::Timestamp;
-use crate::delivery::{
-    CommitProof, Committed, Confirm, DeadLetterProof, DeadLettered, Marker, Presence, Settlement,
-    SkipProof, Skipped,
-};
-use crate::disposition::RetryHistory;
-use crate::message::envelope::Identity;
 
 const NANOSECONDS_PER_SECOND: i64 = 1_000_000_000;
 /// How often a round checks whether jetsink owns its messages again.
@@ -84,8 +84,7 @@ impl Settler {
         if committed.is_empty() {
             return;
         }
-        #[cfg(feature = "testing")]
-        crate::base::failpoint::hit("runner.before_ack");
+        jetsink_base::failpoint::hit("runner.before_ack");
         self.context.metrics.messages_committed.add(committed.len());
         let proofs: Vec<CommitProof> = committed.iter().map(Committed::proof).collect();
         let identities = || proofs.iter().map(CommitProof::identity);
@@ -94,8 +93,7 @@ impl Settler {
         self.context.metrics.bytes_committed.add(bytes);
         let acks = committed.into_iter().map(Committed::acknowledge);
         self.sender.send(acks.collect()).await;
-        #[cfg(feature = "testing")]
-        crate::base::failpoint::hit("runner.after_ack");
+        jetsink_base::failpoint::hit("runner.after_ack");
         let copies = self.context.unacked.remove(identities());
         let acks = copies.into_iter().filter_map(|copy| {
             let proof = proofs
@@ -153,8 +151,7 @@ impl Settler {
 
     /// Settles the originals of confirmed dead letters, and all copies that arrived meanwhile.
     pub(super) async fn settle_originals(&self, confirmed: Vec<DeadLettered>) {
-        #[cfg(feature = "testing")]
-        crate::base::failpoint::hit("dead_letter.before_settle");
+        jetsink_base::failpoint::hit("dead_letter.before_settle");
         let proofs: Vec<DeadLetterProof> = confirmed.iter().map(DeadLettered::proof).collect();
         let identities = || proofs.iter().map(DeadLetterProof::identity);
         let _bytes = self.context.unacked.note_stored(identities());

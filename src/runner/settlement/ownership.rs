@@ -4,17 +4,17 @@
 
 use std::time::Duration;
 
+use jetsink_delivery::Guarantee;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
-use crate::delivery::Guarantee;
-use crate::runner::freeze::SOCKET_DRAIN_TIME;
-use crate::runner::settings::DeliverySettings;
+use crate::freeze::SOCKET_DRAIN_TIME;
+use crate::settings::DeliverySettings;
 
 /// Until when the server certainly gives another daemon no message that jetsink holds.
 #[derive(Debug)]
-pub(in crate::runner) struct Ownership {
+pub(crate) struct Ownership {
     until: watch::Sender<Instant>,
     /// The server has perhaps given away the messages that arrived before this time.
     lost_before: Mutex<Option<Instant>>,
@@ -66,7 +66,7 @@ impl Ownership {
     }
 
     /// Waits until another daemon can get the messages, so that a write must end.
-    pub(in crate::runner) async fn ended(&self) {
+    pub(crate) async fn ended(&self) {
         loop {
             let until = *self.until.borrow();
             sleep_until(until).await;

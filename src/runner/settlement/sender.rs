@@ -8,13 +8,13 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use jetsink_delivery::{Confirm, ConsumerFacts, Settled, Settlement, SettlementKind};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
-use crate::delivery::{Confirm, ConsumerFacts, Settled, Settlement, SettlementKind};
-use crate::runner::batch_log::SettlementLog;
-use crate::runner::binding::ActiveBinding;
-use crate::runner::context::RunnerContext;
+use crate::batch_log::SettlementLog;
+use crate::binding::ActiveBinding;
+use crate::context::RunnerContext;
 
 /// After this many tries jetsink asks the server whether the durable was replaced or reset.
 const TRIES_BEFORE_CHECK: u32 = 3;

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::write_timer::SLOW_WRITE_THRESHOLD;
-use crate::runner::limits::BatchLimits;
+use crate::limits::BatchLimits;
 
 /// The most time that a fast sink needs for one message. A batch of 10,000 then takes five
 /// seconds.
@@ -22,7 +22,7 @@ const EVIDENCE_LIFETIME: Duration = Duration::from_secs(10);
 
 /// Chooses between ordinary and large batches. The event loop and the writing tasks share it.
 #[derive(Debug, Default)]
-pub(in crate::runner) struct LargeBatches(Mutex<SinkSpeed>);
+pub(crate) struct LargeBatches(Mutex<SinkSpeed>);
 
 #[derive(Debug, Default)]
 struct SinkSpeed {
@@ -47,7 +47,7 @@ pub(super) struct TimedWrite {
 
 impl LargeBatches {
     /// Takes the limits of a binding. `large` is `None` if it allows no large batches.
-    pub(in crate::runner) fn bind(
+    pub(crate) fn bind(
         &self,
         ordinary: BatchLimits,
         large: Option<BatchLimits>,
@@ -63,7 +63,7 @@ impl LargeBatches {
     }
 
     /// Returns the limits for new batches, or `None` if the limits of the binding do not vary.
-    pub(in crate::runner) fn limits(&self, now: Instant) -> Option<BatchLimits> {
+    pub(crate) fn limits(&self, now: Instant) -> Option<BatchLimits> {
         let speed = self.0.lock();
         if speed.is_fast(now) {
             speed.large
@@ -85,7 +85,7 @@ impl LargeBatches {
             .min(ordinary.permits.saturating_sub(stored))
     }
 
-    pub(in crate::runner) fn begin_stop(&self) {
+    pub(crate) fn begin_stop(&self) {
         self.0.lock().stored_during_stop.get_or_insert(0);
     }
 

@@ -11,6 +11,13 @@ mod write_timer;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::log_throttle::LogThrottle;
+use jetsink_delivery::{
+    self as delivery, Admitted, BatchOrder, InFlight, LookupResult, Order, Sink, SinkLimits, Turn,
+    TurnOver, WriteOutcome,
+};
+use jetsink_disposition::backpressure::{Isolation, Pacer, Pacing};
+use jetsink_disposition::{Fault, GiveUpAfter};
 use tokio::time::{Instant, sleep, timeout};
 use tracing::warn;
 
@@ -18,18 +25,11 @@ pub(super) use self::large_batches::LargeBatches;
 use self::large_batches::TimedWrite;
 use self::stop_deadline::StopDeadline;
 use self::write_timer::WriteTimer;
-use crate::base::log_throttle::LogThrottle;
-use crate::delivery::{
-    self, Admitted, BatchOrder, InFlight, LookupResult, Order, Sink, SinkLimits, Turn, TurnOver,
-    WriteOutcome,
-};
-use crate::disposition::backpressure::{Isolation, Pacer, Pacing};
-use crate::disposition::{Fault, GiveUpAfter};
-use crate::runner::batch_log;
-use crate::runner::context::RunnerContext;
-use crate::runner::freeze::FreezeDetector;
-use crate::runner::queues::KeyOrder;
-use crate::runner::settlement::{Ownership, Settler};
+use crate::batch_log;
+use crate::context::RunnerContext;
+use crate::freeze::FreezeDetector;
+use crate::queues::KeyOrder;
+use crate::settlement::{Ownership, Settler};
 
 /// A write begins no request after this time. What it has stored is acknowledged, and another write
 /// continues with the rest.

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 /// Compares the time of the last write with the time that a stop has left.
 #[derive(Debug, Default)]
-pub(in crate::runner) struct StopDeadline(Mutex<WritingTime>);
+pub(crate) struct StopDeadline(Mutex<WritingTime>);
 
 #[derive(Debug, Default)]
 struct WritingTime {
@@ -20,19 +20,19 @@ struct WritingTime {
 }
 
 impl StopDeadline {
-    pub(in crate::runner) fn begin_stop(&self, deadline: Instant) {
+    pub(crate) fn begin_stop(&self, deadline: Instant) {
         self.0.lock().deadline.get_or_insert(deadline);
     }
 
     /// Notes that the stop has left a batch unwritten. A quick write must not let newer batches
     /// overtake that one.
-    pub(in crate::runner) fn end_writing(&self) {
+    pub(crate) fn end_writing(&self) {
         self.0.lock().is_over = true;
     }
 
     /// Notes that a write has found the sink down. A stop begins no further write, since each one
     /// could wait for its timeout, and then for that of a probe.
-    pub(in crate::runner) fn note_sink_down(&self) {
+    pub(crate) fn note_sink_down(&self) {
         let mut time = self.0.lock();
         time.is_over |= time.deadline.is_some();
     }

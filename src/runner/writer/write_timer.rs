@@ -7,10 +7,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::activity::QuietPace;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
-
-use crate::base::activity::QuietPace;
 
 /// An idle sink is probed after this time, so that jetsink notices when its directory is gone.
 const IDLE_PROBE_INTERVAL: Duration = Duration::from_secs(6);

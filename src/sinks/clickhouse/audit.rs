@@ -1,19 +1,19 @@
 //! Runs the query of `jetsink audit`, and parses the response while it arrives.
 
 use async_trait::async_trait;
+use jetsink_disposition::Fault;
+use jetsink_sinks_contract::ReadBackError;
+use jetsink_sinks_table::ledger::ConnectionPurpose;
+use jetsink_sinks_table::{
+    AuditConnection, IntegerRow, RowVisitor, TableLayout, TableSchema, TableSettings, Update,
+    next_in_time,
+};
+use jetsink_sinks_web::transport as web;
 
 use super::ClickhouseSettings;
 use super::error::code_in_body;
 use super::schema::Schema;
 use super::session::Server;
-use crate::disposition::Fault;
-use crate::sinks::ReadBackError;
-use crate::sinks::kit::web;
-use crate::sinks::table::ledger::ConnectionPurpose;
-use crate::sinks::table::{
-    AuditConnection, IntegerRow, RowVisitor, TableLayout, TableSchema, TableSettings, Update,
-    next_in_time,
-};
 
 /// `final` hides the rows that a `ReplacingMergeTree` has not merged away yet. Without the overflow
 /// modes, a limit in the user's profile could end the result early and without an error.

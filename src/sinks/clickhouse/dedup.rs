@@ -5,13 +5,13 @@ use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 use std::sync::Arc;
 
+use jetsink_sinks_table::{BatchRows, ITEM_INDEX, MessageValue, TableLayout, list, literal};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedRwLockReadGuard, RwLock};
 
 use super::dialect::DIALECT;
 use super::error::Failure;
 use super::session::Session;
-use crate::sinks::table::{BatchRows, ITEM_INDEX, MessageValue, TableLayout, list, literal};
 
 /// Finds out which messages of a batch the table already has. Most batches begin above the highest
 /// stream sequence in the table. For those jetsink skips the query.

@@ -1,12 +1,13 @@
 //! The SQL of ClickHouse, where it differs from that of other databases.
 
-use super::types::{TimeSupport, column_type, inner_type, sql_type};
-use super::views::string_literal;
-use crate::sinks::table::Dependence::{Certain, Named, NamedTwice, Reader};
-use crate::sinks::table::{
+use jetsink_sinks_table::Dependence::{Certain, Named, NamedTwice, Reader};
+use jetsink_sinks_table::{
     Dialect, PayloadSyntax, Repertoire, Replacement, RetypedColumn, Syntax, TextRules,
     TimePrecision, literal, number_pattern,
 };
+
+use super::types::{TimeSupport, column_type, inner_type, sql_type};
+use super::views::string_literal;
 
 pub(super) const DIALECT: Dialect<'_> = Dialect {
     number: "UInt64",

@@ -1,11 +1,10 @@
 //! What an error of ClickHouse means for the rows and for the sink. The reaction follows from the
 //! code. Messages can quote values of a row, so jetsink shows only names out of them.
 
+use jetsink_diagnostics::{Detail, KnownCause};
+use jetsink_disposition::{Fault, Refusal};
+use jetsink_sinks_contract::sql::failure::SqlFailureCause;
 use reqwest::StatusCode;
-
-use crate::diagnostics::{Detail, KnownCause};
-use crate::disposition::{Fault, Refusal};
-use crate::sinks::table::sql_failure::SqlFailureCause;
 
 /// Why a request failed.
 #[derive(Debug)]

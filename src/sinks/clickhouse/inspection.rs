@@ -1,14 +1,15 @@
 //! The statements that inspect and prepare a table.
 
+use jetsink_diagnostics::Finding;
+use jetsink_sinks_contract::sql::failure::SqlFailure;
+use jetsink_sinks_table::lifecycle::TableInspector;
+use jetsink_sinks_table::{SqlSettings, TableLayout, TableSchema};
+
 use super::ClickhouseSettings;
 use super::error::Failure;
 use super::schema::{Schema, create, json_rows};
 use super::session::Server;
 use super::views::Views;
-use crate::diagnostics::Finding;
-use crate::sinks::table::lifecycle::TableInspector;
-use crate::sinks::table::sql_failure::SqlFailure;
-use crate::sinks::table::{SqlSettings, TableLayout, TableSchema};
 
 const SYNCS_BY_DEFAULT: &str =
     "SELECT value FROM system.merge_tree_settings WHERE name = 'fsync_after_insert'";

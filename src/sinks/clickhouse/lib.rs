@@ -24,21 +24,20 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::TryFutureExt as _;
+use jetsink_disposition::Fault;
+use jetsink_sinks_contract::sql::failure::SqlFailure;
+use jetsink_sinks_kit::driver::Call;
+use jetsink_sinks_table::{
+    BatchRows, Database, IntegerRows, Literals, RowVersion, StoredMessage, WarnedColumns, qualified,
+};
+use jetsink_sinks_web::client::WebClient;
 use parking_lot::Mutex;
-
-pub use settings::ClickhouseSettings;
 use tracing::error;
 
 use self::dedup::DedupWindow;
 use self::error::Failure;
 use self::session::Session;
-use crate::disposition::Fault;
-use crate::sinks::kit::driver::Call;
-use crate::sinks::kit::web_client::WebClient;
-use crate::sinks::table::sql_failure::SqlFailure;
-use crate::sinks::table::{
-    BatchRows, Database, IntegerRows, Literals, RowVersion, StoredMessage, WarnedColumns, qualified,
-};
+pub use settings::ClickhouseSettings;
 
 struct Clickhouse {
     settings: ClickhouseSettings,

@@ -4,10 +4,11 @@
 
 use std::ops::Range;
 
+use jetsink_sinks_table::{BatchRows, ColumnValue, TableLayout, TableSchema, list, quoted};
+
 use super::dialect::DIALECT;
 use super::types::inner_type;
 use super::views::write_string;
-use crate::sinks::table::{BatchRows, ColumnValue, TableLayout, TableSchema, list, quoted};
 
 /// How many rows of other keys the query can return.
 const MAX_OTHER_ROWS: usize = 1000;

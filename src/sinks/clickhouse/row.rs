@@ -1,8 +1,8 @@
 //! Rows in the format `JSONEachRow`: a JSON object for each row. Columns that it does not name get
 //! their defaults.
 
-use crate::base::json;
-use crate::sinks::table::{BatchRows, ColumnValue, Lack, TableLayout, TableSchema};
+use jetsink_base::json;
+use jetsink_sinks_table::{BatchRows, ColumnValue, Lack, TableLayout, TableSchema};
 
 /// Returns the positions of the `Nullable` columns that would get a default in place of a NULL.
 pub(super) fn nullable_with_default(layout: &TableLayout, table: &TableSchema) -> Vec<usize> {

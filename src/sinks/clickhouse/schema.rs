@@ -2,16 +2,17 @@
 
 use std::collections::BTreeSet;
 
+use jetsink_diagnostics::{Code, Finding};
+use jetsink_disposition::Fault;
+use jetsink_sinks_table::{
+    Dialect, ITEM_INDEX, NormalForm, TableColumn, TableLayout, TableProblem, TableSchema, list,
+    literal, qualified, quoted,
+};
+
 use super::dialect::DIALECT;
 use super::error::Failure;
 use super::session::Server;
 use super::types::{TimeSupport, column_type};
-use crate::diagnostics::{Code, Finding};
-use crate::disposition::Fault;
-use crate::sinks::table::{
-    Dialect, ITEM_INDEX, NormalForm, TableColumn, TableLayout, TableProblem, TableSchema, list,
-    literal, qualified, quoted,
-};
 
 /// Without these settings ClickHouse confirms an insert before the disk has it.
 const FSYNC_SETTINGS: &str = "fsync_after_insert = 1, fsync_part_directory = 1";

@@ -7,28 +7,27 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use jetsink_base::clock::{Clock as _, SystemClock, Timestamp};
+use jetsink_base::error::chain;
+use jetsink_disposition::{Fault, Refusal};
+use jetsink_sinks_contract::sql::failure::{SqlFailure, SqlFailureCause};
+use jetsink_sinks_contract::url::UrlSettings as _;
+use jetsink_sinks_table::lifecycle::{self, TableInspector as _};
+use jetsink_sinks_table::{
+    BatchRows, Literals, RowConverter, TableLayout, WarnedColumns, qualified,
+};
+use jetsink_sinks_web::client::{Auth, WebClient};
+use jetsink_sinks_web::transport as web;
 use reqwest::{Method, Response, Url};
 use tokio::time::Instant;
 
-use super::ClickhouseSettings;
 use super::dialect::DIALECT;
 use super::error::{Failure, Names, code_in_body};
 use super::inspection::Inspection;
 use super::rivals::{VersionQuery, write_literal};
-use super::row;
 use super::schema::Schema;
 use super::views::{DEFAULT_QUERY_SIZE, Views};
-use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::base::error::chain;
-use crate::disposition::{Fault, Refusal};
-use crate::sinks::kit::url::UrlSettings as _;
-use crate::sinks::kit::web;
-use crate::sinks::kit::web_client::{Auth, WebClient};
-use crate::sinks::table::lifecycle::{self, TableInspector as _};
-use crate::sinks::table::sql_failure::{SqlFailure, SqlFailureCause};
-use crate::sinks::table::{
-    BatchRows, Literals, RowConverter, TableLayout, WarnedColumns, qualified,
-};
+use super::{ClickhouseSettings, row};
 
 /// Settings of each insert. jetsink makes the batches itself, and ClickHouse confirms them when all
 /// shards have them.

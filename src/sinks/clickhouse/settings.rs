@@ -4,6 +4,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use jetsink_base::value::{Checks, ConfigDuration, Password, Url};
+use jetsink_delivery::BacklogStrategy;
+use jetsink_diagnostics::Detail;
+use jetsink_disposition::Fault;
+use jetsink_sinks_contract::sql::failure::SqlFailure;
+use jetsink_sinks_contract::url::{UrlSettings, UrlSource};
+use jetsink_sinks_contract::{
+    BatchDefaults, ColumnLimits, DestinationCheck, FactsContext, ReadBackError, SinkAddress,
+};
+use jetsink_sinks_kit::tls::TlsFiles;
+use jetsink_sinks_table::ledger::ConnectionPurpose;
+use jetsink_sinks_table::{
+    AuditConnection, Database, Dialect, SqlSettings, SqlSinkProfile, TableSettings, lifecycle,
+};
+use jetsink_sinks_web::client::{Protocol, WebClient};
+use jetsink_sinks_web::transport as web;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -12,20 +28,6 @@ use super::audit::ClickhouseAudit;
 use super::dialect::DIALECT;
 use super::inspection::Inspection;
 use super::session::Server;
-use crate::base::value::{Checks, ConfigDuration, Password, Url};
-use crate::delivery::BacklogStrategy;
-use crate::diagnostics::Detail;
-use crate::disposition::Fault;
-use crate::sinks::kit::tls::TlsFiles;
-use crate::sinks::kit::url::{UrlSettings, UrlSource};
-use crate::sinks::kit::web;
-use crate::sinks::kit::web_client::{Protocol, WebClient};
-use crate::sinks::table::ledger::ConnectionPurpose;
-use crate::sinks::table::sql_failure::SqlFailure;
-use crate::sinks::table::{
-    AuditConnection, Database, Dialect, SqlSettings, SqlSinkProfile, TableSettings, lifecycle,
-};
-use crate::sinks::{BatchDefaults, ColumnLimits, DestinationCheck, ReadBackError, SinkAddress};
 
 /// Writes each message as a row of a ClickHouse table. See docs/guides/databases.md#clickhouse.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -35,7 +37,7 @@ pub struct ClickhouseSettings {
     /// settings as query parameters. Required, unless `url_file`, `url_env` or `url_credential` is
     /// set. Example: `"https://jetsink@clickhouse.example:8443"`.
     #[serde(skip_serializing_if = "Url::is_not_set")]
-    pub url: Url,
+    pub(crate) url: Url,
     #[serde(flatten)]
     pub(super) url_source: UrlSource,
     #[serde(flatten)]
@@ -153,8 +155,13 @@ impl SqlSettings for ClickhouseSettings {
         );
     }
 
-    fn address(&self) -> SinkAddress {
-        SinkAddress::of_server("clickhouse", self, self.table.shown_name().clone())
+    fn address(&self, pipeline: &FactsContext<'_>) -> SinkAddress {
+        SinkAddress::of_server(
+            "clickhouse",
+            self,
+            self.table.shown_name().clone(),
+            pipeline,
+        )
     }
 
     async fn find_repair_risks(&self) -> Vec<String> {

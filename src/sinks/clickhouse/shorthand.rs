@@ -1,10 +1,10 @@
 //! `--to clickhouse://USER@HOST/DATABASE`: the server's HTTP interface.
 
+use jetsink_base::value::InvalidValue;
+use jetsink_sinks_contract::{Address, Destination, Forms, Shorthand};
 use url::Url;
 
 use super::settings::ClickhouseSettings;
-use crate::base::value::InvalidValue;
-use crate::sinks::{Address, Destination, Forms, Shorthand};
 
 impl Shorthand for ClickhouseSettings {
     fn forms(&self) -> Forms {

@@ -1,12 +1,11 @@
 //! ClickHouse's names for types. It stores another value for one that does not fit, often without
 //! an error, so jetsink must know the limits.
 
-use jiff::civil::{DateTime, datetime};
-
-use crate::base::value::{DataType, Digits};
-use crate::sinks::table::{
+use jetsink_base::value::{DataType, Digits};
+use jetsink_sinks_table::{
     ColumnType, DurationKind, Elements, Entries, IntegerRange, TimeLimits, TimeReader, TupleElement,
 };
+use jiff::civil::{DateTime, datetime};
 
 const EPOCH: DateTime = datetime(1970, 1, 1, 0, 0, 0, 0);
 const LAST_DATE: DateTime = datetime(2149, 6, 6, 0, 0, 0, 0);

@@ -6,12 +6,13 @@
 
 use std::mem;
 
+use jetsink_diagnostics::{Code, Finding};
+use jetsink_sinks_sql_text::Grammar;
+use jetsink_sinks_table::{TableSchema, quoted};
+
 use super::error::Failure;
 use super::schema::{Schema, json_rows};
 use super::session::Server;
-use crate::diagnostics::{Code, Finding};
-use crate::sinks::table::sql_text::Grammar;
-use crate::sinks::table::{TableSchema, quoted};
 
 /// ClickHouse's default for `max_query_size`.
 pub(super) const DEFAULT_QUERY_SIZE: usize = 256 << 10;

@@ -2,37 +2,37 @@
 
 use std::sync::Arc;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_base::subject::SubjectPattern;
+use jetsink_delivery::{BoxFuture, Sink};
+use jetsink_disposition::Refusal;
+use jetsink_message::envelope::SourceNames;
+use jetsink_message::record::Record;
+
 use super::archive::ArchiveReader;
 use super::file_destination::{ColumnDifferences, UnrecognizedContents};
 use super::hazard::Hazard;
-use super::table::sql_sink::SqlSink;
 use super::{
     LastWriteWins, MessageList, OpenError, ReadBack, ReadBackError, Shorthand, TableOutline,
     TableRows,
 };
-use crate::base::clock::Timestamp;
-use crate::base::subject::SubjectPattern;
-use crate::delivery::{BoxFuture, Sink};
-use crate::disposition::Refusal;
-use crate::message::envelope::SourceNames;
-use crate::message::record::Record;
-use crate::nats::Connection;
+use crate::sql::sink::SqlSink;
 
 /// The result of [`SinkSettings::abilities`](super::SinkSettings::abilities).
 #[derive(Default)]
 pub struct Abilities<'a> {
-    pub(crate) shorthand: Option<&'a dyn Shorthand>,
-    pub(crate) audit: Option<&'a dyn Auditable>,
-    pub(crate) table: Option<&'a dyn Tabular>,
-    pub(crate) sql: Option<&'a dyn SqlSink>,
-    pub(crate) files: Option<&'a dyn FileOutput>,
-    pub(crate) message_list: Option<&'a dyn MessageList>,
-    pub(crate) overwriting: Option<&'a dyn Overwriting>,
-    pub(crate) gateway: Option<&'a dyn GatewayClient>,
+    pub shorthand: Option<&'a dyn Shorthand>,
+    pub audit: Option<&'a dyn Auditable>,
+    pub table: Option<&'a dyn Tabular>,
+    pub sql: Option<&'a dyn SqlSink>,
+    pub files: Option<&'a dyn FileOutput>,
+    pub message_list: Option<&'a dyn MessageList>,
+    pub overwriting: Option<&'a dyn Overwriting>,
+    pub gateway: Option<&'a dyn GatewayClient>,
     /// Keys that users expect and the sink lacks, each with what to do instead.
-    pub(crate) unsupported_keys: &'static [(&'static [&'static str], &'static str)],
+    pub unsupported_keys: &'static [(&'static [&'static str], &'static str)],
     /// What a new pipeline with these settings could do better.
-    pub(crate) advice: Option<&'static str>,
+    pub advice: Option<&'static str>,
 }
 
 impl std::fmt::Debug for Abilities<'_> {
@@ -42,7 +42,7 @@ impl std::fmt::Debug for Abilities<'_> {
 }
 
 /// A sink whose destination can say which messages it has.
-pub(crate) trait Auditable: Sync {
+pub trait Auditable: Sync {
     /// The reader of this durable's records, for `jetsink audit`.
     fn read_back(&self, source: &SourceNames) -> Result<Box<dyn ReadBack>, ReadBackError>;
 
@@ -57,7 +57,7 @@ pub(crate) trait Auditable: Sync {
 }
 
 /// A sink that makes rows or documents of messages.
-pub(crate) trait Tabular: Sync {
+pub trait Tabular: Sync {
     /// What `jetsink columns` needs. `None`: the sink has no columns.
     fn outline(&self) -> Option<TableOutline> {
         None
@@ -85,7 +85,7 @@ pub(crate) trait Tabular: Sync {
 }
 
 /// A sink that writes files or objects.
-pub(crate) trait FileOutput: Sync {
+pub trait FileOutput: Sync {
     /// The reader of what the pipeline has written, for `jetsink restore`.
     fn archive(&self, source: &SourceNames) -> Result<Box<dyn ArchiveReader>, ReadBackError>;
 
@@ -107,20 +107,26 @@ pub(crate) trait FileOutput: Sync {
 }
 
 /// A sink with [`LateWrite::ReplacesTarget`](super::LateWrite::ReplacesTarget), for some settings.
-pub(crate) trait Overwriting: Sync {
+pub trait Overwriting: Sync {
     /// `None` unless a redriven message can overwrite the effect of a newer one. It needs no runtime.
     fn last_write_wins(&self) -> Option<Box<dyn LastWriteWins>>;
 }
 
 /// A sink whose broker can be the MQTT gateway of a NATS server.
-pub(crate) trait GatewayClient: Sync {
+pub trait GatewayClient: Sync {
     /// Whether the broker is the gateway of this server, and turns the topic of some `reachable`
     /// subject into a `captured` one. It connects only if the topics would.
     fn leads_back<'a>(
         &'a self,
-        server: &'a Connection,
+        server: &'a dyn MqttSessions,
         source: &'a SourceNames,
         reachable: &'a [SubjectPattern],
         captured: &'a [SubjectPattern],
     ) -> BoxFuture<'a, bool>;
+}
+
+/// The clients of a NATS server's MQTT gateway.
+pub trait MqttSessions: Sync {
+    /// Whether the gateway knows the client. False also without the permission to ask.
+    fn has_session<'a>(&'a self, client_id: &'a str) -> BoxFuture<'a, bool>;
 }

@@ -4,35 +4,39 @@
 use std::io;
 use std::ops::RangeInclusive;
 
-use crate::base::clock::Timestamp;
-use crate::message::envelope::Identity;
+use jetsink_base::clock::Timestamp;
+use jetsink_delivery::BoxFuture;
+use jetsink_message::envelope::Identity;
+use jetsink_message::record::RecordContent;
+
+use crate::ReadBackError;
 
 /// The messages that the caller wants. This is only a hint for skipping whole objects, so a reader
 /// may report other records too.
-pub(crate) struct ArchiveScope {
-    pub(crate) sequences: RangeInclusive<u64>,
-    pub(crate) since: Option<Timestamp>,
+pub struct ArchiveScope {
+    pub sequences: RangeInclusive<u64>,
+    pub since: Option<Timestamp>,
     /// The operator has named the stream of this archive. That name outranks the one in its lock
     /// file, but not those of the pipelines in its subdirectories.
-    pub(crate) is_stream_named: bool,
+    pub is_stream_named: bool,
 }
 
 /// A message that was read from an archive.
-pub(crate) struct ArchivedRecord<'a> {
+pub struct ArchivedRecord<'a> {
     /// The name of the stream, if the format records it.
-    pub(crate) stream: Option<&'a str>,
-    pub(crate) identity: Identity,
-    pub(crate) subject: &'a str,
+    pub stream: Option<&'a str>,
+    pub identity: Identity,
+    pub subject: &'a str,
     /// A JSON object, as docs/reference/formats.md#records describes it.
-    pub(crate) headers: &'a str,
-    pub(crate) body: ArchivedBody<'a>,
+    pub headers: &'a str,
+    pub body: ArchivedBody<'a>,
     /// Whether a transform changed the message, if the format records that.
-    pub(crate) is_transformed: Option<bool>,
+    pub is_transformed: Option<bool>,
 }
 
 /// The payload of an archived message, as far as it can be recovered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ArchivedBody<'a> {
+pub enum ArchivedBody<'a> {
     /// The bytes that the sink was given.
     Exact(&'a [u8]),
     /// The same JSON value, perhaps with other white space or escapes.
@@ -44,7 +48,7 @@ pub(crate) enum ArchivedBody<'a> {
 }
 
 /// Receives the records of an archive, and reports of what could not be read.
-pub(crate) trait ArchiveVisitor: Send {
+pub trait ArchiveVisitor: Send {
     /// Receives one record. An error ends the read.
     fn record(&mut self, record: &ArchivedRecord<'_>) -> io::Result<()>;
 
@@ -53,4 +57,25 @@ pub(crate) trait ArchiveVisitor: Send {
 
     /// A file or directory that is not read, and probably has no records. The text names it.
     fn skipped(&mut self, _description: String) {}
+}
+
+/// Reads the records of files or objects.
+pub trait ArchiveReader: Send + Sync {
+    /// Reports all records in the scope.
+    fn read<'a>(
+        &'a self,
+        scope: &'a ArchiveScope,
+        visitor: &'a mut dyn ArchiveVisitor,
+    ) -> BoxFuture<'a, Result<(), ReadBackError>>;
+}
+
+pub fn require_whole_records(record: RecordContent) -> Result<(), ReadBackError> {
+    if record == RecordContent::Full {
+        return Ok(());
+    }
+    Err(ReadBackError::Refused(format!(
+        "with record = \"{}\" the files have neither subjects nor headers, so their messages cannot \
+         be restored",
+        record.as_str()
+    )))
 }

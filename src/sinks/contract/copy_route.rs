@@ -1,29 +1,25 @@
 //! Follows the subjects of the source to those of the copies: whether the target captures them, and
 //! whether the durable would read them again.
 
-use crate::base::subject::SubjectPattern;
-use crate::diagnostics::{Code, Finding};
-use crate::jetstream::api::StreamInfo;
+use jetsink_base::subject::SubjectPattern;
+use jetsink_diagnostics::{Code, Finding};
+use jetsink_jetstream::api::StreamInfo;
 
 /// The stream to which a sink publishes copies, and their subjects.
 #[derive(Clone, Debug)]
 pub struct CopyRoute {
-    pub(super) target: Box<StreamInfo>,
+    pub target: Box<StreamInfo>,
     /// A pattern for all subjects that the template can give.
-    pub(super) pattern: String,
+    pub pattern: String,
     /// The text before `{subject}`, if the template has nothing else.
-    pub(super) subject_prefix: Option<String>,
+    pub subject_prefix: Option<String>,
     /// The servers of the target without credentials, if they are those of the source too.
-    pub(super) shared_servers: Option<String>,
+    pub shared_servers: Option<String>,
 }
 
 impl CopyRoute {
     /// A warning if the target does not capture all copies. `filters` are those of the durable.
-    pub(crate) fn uncaptured(
-        &self,
-        source: Option<&StreamInfo>,
-        filters: &[String],
-    ) -> Option<Finding> {
+    pub fn uncaptured(&self, source: Option<&StreamInfo>, filters: &[String]) -> Option<Finding> {
         let target = &self.target.config;
         let lists = self.copies(source, filters);
         // Each copy matches both lists, so patterns that cover one list cover all copies.
@@ -47,11 +43,7 @@ impl CopyRoute {
     }
 
     /// Describes the loop, if the durable can read the copies again.
-    pub(crate) fn feedback(
-        &self,
-        source: Option<&StreamInfo>,
-        filters: &[String],
-    ) -> Option<String> {
+    pub fn feedback(&self, source: Option<&StreamInfo>, filters: &[String]) -> Option<String> {
         let target = &self.target.config;
         let is_source = source.is_some_and(|source| {
             source.config.name == target.name && source.created == self.target.created

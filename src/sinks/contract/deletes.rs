@@ -3,32 +3,32 @@
 //! A *mirror* keeps the last write of each key. The delete of a key-value bucket has only its
 //! subject, so a mirror can apply it only if its key follows from the subject.
 
-use crate::message::envelope::bucket_of;
-use crate::message::record::{FieldPath, Template};
+use jetsink_message::envelope::bucket_of;
+use jetsink_message::record::{FieldPath, Template};
 
 /// What a sink does with deletes.
-pub(crate) struct DeleteHandling {
+pub struct DeleteHandling {
     /// If the stream is a key-value bucket.
-    pub(crate) of_bucket: BucketDeletes,
-    /// What the open sink says in [`SinkProfile::takes_markers`](crate::delivery::SinkProfile).
-    pub(crate) takes_markers: bool,
+    pub of_bucket: BucketDeletes,
+    /// What the open sink says in [`SinkProfile::takes_markers`](jetsink_delivery::SinkProfile).
+    pub takes_markers: bool,
     /// The values that decide where a delete with a payload goes. `None` if the sink needs the whole
     /// delete: it stores only the key anyway, or the user's statements find the row.
-    pub(crate) addressed_by: Option<Vec<FieldPath>>,
+    pub addressed_by: Option<Vec<FieldPath>>,
     /// Only the destination knows whether it keeps the last write of each key, or all writes.
-    pub(crate) may_only_append: bool,
-    pub(crate) of_collection: Option<CollectionDelete>,
+    pub may_only_append: bool,
+    pub of_collection: Option<CollectionDelete>,
 }
 
 /// Each delete goes to the collection to which the writes add, and names no record.
-pub(crate) struct CollectionDelete {
-    pub(crate) seen: String,
-    pub(crate) remedy: String,
+pub struct CollectionDelete {
+    pub seen: String,
+    pub remedy: String,
 }
 
 impl DeleteHandling {
     /// The sink takes deletes like other messages.
-    pub(super) const STORED: Self = Self {
+    pub const STORED: Self = Self {
         of_bucket: BucketDeletes::Stored,
         takes_markers: false,
         addressed_by: Some(Vec::new()),
@@ -39,7 +39,7 @@ impl DeleteHandling {
 
 /// What a sink does with a delete, a purge or a marker of a key-value bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum BucketDeletes {
+pub enum BucketDeletes {
     /// The sink is no mirror, and takes them like other messages.
     Stored,
     Applied,
@@ -49,7 +49,7 @@ pub(crate) enum BucketDeletes {
 
 impl BucketDeletes {
     /// For a sink that keeps one value for each text of these templates, which come with their settings.
-    pub(super) fn by_templates(templates: &[(&'static str, &Template)]) -> Self {
+    pub fn by_templates(templates: &[(&'static str, &Template)]) -> Self {
         if templates.iter().any(|(_, template)| template.is_unique()) {
             return Self::Stored;
         }
@@ -59,13 +59,12 @@ impl BucketDeletes {
     }
 
     /// For a sink that reads this stream, which need not be a bucket.
-    pub(super) fn for_stream(self, stream: &str) -> Self {
+    pub fn for_stream(self, stream: &str) -> Self {
         bucket_of(stream).map_or(Self::Stored, |_| self)
     }
 
     /// Whether the message is a bucket's delete that the sink applies.
-    #[cfg(any(feature = "kafka", feature = "mqtt"))]
-    pub(super) fn applies(self, message: &crate::message::envelope::Envelope) -> bool {
+    pub fn applies(self, message: &jetsink_message::envelope::Envelope) -> bool {
         message.is_delete() && self.for_stream(&message.source.stream) == Self::Applied
     }
 }

@@ -3,28 +3,30 @@
 
 use std::path::{Path, PathBuf};
 
+use jetsink_base::secret::Secret;
+use jetsink_base::value::{ByteSize, ConfigDuration, Url};
+use jetsink_delivery::{BacklogStrategy, Order};
+use jetsink_disposition::PartialOutages;
 use serde::Serialize;
 
 use super::address::SinkAddress;
 use super::deletes::DeleteHandling;
-use super::kit::disk::is_unused;
 use super::misreading::{KeyValue, Misreading};
-use crate::base::secret::Secret;
-use crate::base::value::{ByteSize, ConfigDuration};
-use crate::delivery::{BacklogStrategy, Order};
-use crate::disposition::PartialOutages;
 
 /// What the facts of a sink can depend on, besides its settings.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 pub struct FactsContext<'a> {
-    pub(crate) stream: &'a str,
-    pub(crate) durable: &'a str,
-    pub(crate) written_in: WrittenIn,
+    pub stream: &'a str,
+    pub durable: &'a str,
+    pub written_in: WrittenIn,
+    /// Normalizes a URL as for the name of a derived durable. The sink that owns the URL's scheme
+    /// does that, and it can be another one: ClickHouse's URLs begin with `http`.
+    pub url_identity: fn(&Url) -> String,
 }
 
 /// Where the user has written the settings.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum WrittenIn {
+pub enum WrittenIn {
     Flags,
     #[default]
     File,
@@ -35,48 +37,48 @@ pub(crate) enum WrittenIn {
 pub struct SinkFacts {
     /// Where records go, as the end of a sentence: `below /data/orders`. Without secrets.
     pub destination: String,
-    pub(crate) address: SinkAddress,
-    pub(crate) kind: DestinationKind,
-    pub(crate) sharing: Sharing,
+    pub address: SinkAddress,
+    pub kind: DestinationKind,
+    pub sharing: Sharing,
     /// Another durable would repeat effects that cannot be taken back, such as requests. The other
     /// sinks recognize a stored message, or refuse a second durable.
-    pub(crate) has_lasting_effects: bool,
+    pub has_lasting_effects: bool,
     /// `None` unless a newer message replaces the record of an older one with the same key.
-    pub(crate) key: Option<RecordKey>,
+    pub key: Option<RecordKey>,
     /// The table in which the sink records the messages that it has applied.
-    pub(crate) ledger: Option<String>,
+    pub ledger: Option<String>,
     /// Unless `[delivery]` allows any order, jetsink keeps that of each
-    /// [`order_key`](crate::delivery::Sink::order_key).
-    pub(crate) keeps_key_order: bool,
-    pub(crate) late_write: LateWrite,
-    pub(crate) deletes: DeleteHandling,
+    /// [`order_key`](jetsink_delivery::Sink::order_key).
+    pub keeps_key_order: bool,
+    pub late_write: LateWrite,
+    pub deletes: DeleteHandling,
     /// The settings in use without which the sink would take the same messages, but store other
     /// fields, use other keys or times, or keep deleted records. A key comes with its value. Durables
     /// store these texts.
-    pub(crate) decisive_settings: Vec<String>,
+    pub decisive_settings: Vec<String>,
     /// The keys whose columns or templates take a value from the payload, other than the whole
     /// payload for storing it. jetsink refuses them where payloads are encrypted.
-    pub(crate) keys_reading_body: Vec<String>,
+    pub keys_reading_body: Vec<String>,
     /// The values in the sink's key, id, URL, topic or subject. jetsink refuses masked ones.
-    pub(crate) key_values: Vec<KeyValue>,
-    pub(crate) misreadings: Vec<Misreading>,
+    pub key_values: Vec<KeyValue>,
+    pub misreadings: Vec<Misreading>,
     /// How the sink can fail for a part of the messages. `delivery.give_up_after` follows this.
-    pub(crate) partial_outages: PartialOutages,
-    pub(crate) delivery: DeliveryNeeds,
+    pub partial_outages: PartialOutages,
+    pub delivery: DeliveryNeeds,
 }
 
 impl SinkFacts {
-    pub(crate) const fn has_ledger(&self) -> bool {
+    pub const fn has_ledger(&self) -> bool {
         self.ledger.is_some()
     }
 
     /// Whether records go to standard output, where jetsink must print nothing else.
-    pub(crate) const fn writes_to_stdout(&self) -> bool {
+    pub const fn writes_to_stdout(&self) -> bool {
         matches!(self.sharing, Sharing::StandardOutput)
     }
 
     /// Subjects on the source's own NATS servers to which the sink publishes.
-    pub(crate) fn own_subjects(&self) -> &[String] {
+    pub fn own_subjects(&self) -> &[String] {
         if let DestinationKind::OwnAccount { subjects } = &self.kind {
             return subjects;
         }
@@ -94,13 +96,13 @@ impl std::fmt::Debug for SinkFacts {
 }
 
 /// The names of the settings that are in use, for [`SinkFacts::decisive_settings`].
-pub(super) fn names_in_use<const N: usize>(settings: [(&str, bool); N]) -> Vec<String> {
+pub fn names_in_use<const N: usize>(settings: [(&str, bool); N]) -> Vec<String> {
     let in_use = settings.into_iter().filter(|(_, is_used)| *is_used);
     in_use.map(|(name, _)| name.to_owned()).collect()
 }
 
 /// What the destination is, as far as a changed set-up must be judged by that.
-pub(crate) enum DestinationKind {
+pub enum DestinationKind {
     /// Its address says all.
     Plain,
     /// A local directory, whose subdirectory `.jetsink` has the sink's state.
@@ -108,19 +110,11 @@ pub(crate) enum DestinationKind {
     /// A local database, which the sink creates if it is missing.
     DatabaseFile(PathBuf),
     /// A table whose catalog is this local file.
-    #[cfg_attr(
-        not(feature = "iceberg"),
-        expect(dead_code, reason = "only that sink has one")
-    )]
     CatalogFile(PathBuf),
     Bucket {
         /// The addresses of the same directory with each other format of objects.
         other_formats: Vec<SinkAddress>,
     },
-    #[cfg_attr(
-        not(feature = "kafka"),
-        expect(dead_code, reason = "only that sink has one")
-    )]
     Cluster {
         /// As they are written. They are no part of the address, since a cluster can get others.
         brokers: String,
@@ -133,7 +127,7 @@ pub(crate) enum DestinationKind {
 }
 
 impl DestinationKind {
-    pub(crate) fn directory(&self) -> Option<&Path> {
+    pub fn directory(&self) -> Option<&Path> {
         let Self::Directory(directory) = self else {
             return None;
         };
@@ -141,7 +135,7 @@ impl DestinationKind {
     }
 
     /// The directory or the file, if the sink writes to a disk of this machine.
-    pub(crate) fn local_path(&self) -> Option<&Path> {
+    pub fn local_path(&self) -> Option<&Path> {
         let (Self::Directory(path) | Self::DatabaseFile(path) | Self::CatalogFile(path)) = self
         else {
             return None;
@@ -149,22 +143,14 @@ impl DestinationKind {
         Some(path)
     }
 
-    /// Whether nothing was ever written at the local path.
-    pub(crate) fn is_unused_path(&self) -> bool {
-        match self.directory() {
-            Some(directory) => is_unused(directory),
-            None => self.local_path().is_some_and(|file| !file.exists()),
-        }
-    }
-
-    pub(crate) fn brokers(&self) -> Option<&str> {
+    pub fn brokers(&self) -> Option<&str> {
         let Self::Cluster { brokers } = self else {
             return None;
         };
         Some(brokers)
     }
 
-    pub(crate) const fn command(&self) -> Option<&CommandFacts> {
+    pub const fn command(&self) -> Option<&CommandFacts> {
         let Self::Command(command) = self else {
             return None;
         };
@@ -173,20 +159,20 @@ impl DestinationKind {
 }
 
 /// What can choose the destination of a command, besides its arguments.
-pub(crate) struct CommandFacts {
+pub struct CommandFacts {
     /// Its variables with their values, which must never be shown.
-    pub(crate) variables: String,
+    pub variables: String,
     /// The names of the variables that it gets from jetsink's environment.
-    pub(crate) passed_variables: Vec<String>,
+    pub passed_variables: Vec<String>,
     /// The working directory, if an argument is a relative file.
-    pub(crate) directory: Option<PathBuf>,
+    pub directory: Option<PathBuf>,
     /// If it runs for each message, says what it gets.
-    pub(crate) input: Option<&'static str>,
+    pub input: Option<&'static str>,
 }
 
 /// Who else can write to the destination while a daemon does.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Sharing {
+pub enum Sharing {
     Shared,
     /// Other pipelines can, but no second writer of this pipeline, such as a redrive.
     OneWriter,
@@ -201,11 +187,11 @@ pub(crate) enum Sharing {
 
 impl Sharing {
     /// Whether a command can write to the destination without disturbing a running daemon.
-    pub(crate) const fn allows_writes_beside_daemon(&self) -> bool {
+    pub const fn allows_writes_beside_daemon(&self) -> bool {
         matches!(self, Self::Shared | Self::Bucket { .. })
     }
 
-    pub(crate) const fn exclusive_use(&self) -> Option<&ExclusiveUse> {
+    pub const fn exclusive_use(&self) -> Option<&ExclusiveUse> {
         let Self::Exclusive(exclusive) = self else {
             return None;
         };
@@ -215,7 +201,7 @@ impl Sharing {
 
 /// What the write of an old message, as by a redrive, can do to the effects of newer ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum LateWrite {
+pub enum LateWrite {
     /// Nothing, as far as the sink knows.
     Harmless,
     /// It replaces the value of its target, which [`Overwriting`](super::abilities::Overwriting) names.
@@ -227,7 +213,7 @@ pub(crate) enum LateWrite {
 }
 
 impl LateWrite {
-    pub(super) const fn replacing_if(replaces_target: bool) -> Self {
+    pub const fn replacing_if(replaces_target: bool) -> Self {
         if replaces_target {
             Self::ReplacesTarget
         } else {
@@ -238,26 +224,26 @@ impl LateWrite {
 
 /// How the sink wants its messages. The default suits most sinks.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct DeliveryNeeds {
+pub struct DeliveryNeeds {
     /// Defaults of `[delivery]`. Written values win.
-    pub(crate) batches: BatchDefaults,
+    pub batches: BatchDefaults,
     /// The strategy in a backlog. It grows from the size in `batches`.
-    pub(crate) backlog_strategy: BacklogStrategy,
+    pub backlog_strategy: BacklogStrategy,
     /// Small batches harm the destination, so jetsink warns if a limit of the durable lowers their size.
-    pub(crate) needs_large_batches: bool,
+    pub needs_large_batches: bool,
     /// Each batch becomes a file of its own in a local directory.
-    pub(crate) has_file_per_batch: bool,
-    /// The open sink has [`OnceWithOneWriter`](crate::delivery::Guarantee::OnceWithOneWriter), so
+    pub has_file_per_batch: bool,
+    /// The open sink has [`OnceWithOneWriter`](jetsink_delivery::Guarantee::OnceWithOneWriter), so
     /// jetsink warns of `delivery.in_progress = false`.
-    pub(crate) needs_ownership: bool,
+    pub needs_ownership: bool,
     /// The limit of a sink that sends a request for each destination, and queues further requests. A
     /// redrive checks only so many messages at a time. `None`: the sink sends a batch at once.
-    pub(crate) max_requests_in_flight: Option<usize>,
-    pub(crate) has_request_per_message: bool,
+    pub max_requests_in_flight: Option<usize>,
+    pub has_request_per_message: bool,
 }
 
 impl DeliveryNeeds {
-    pub(super) fn with_batches_of(size: u64) -> Self {
+    pub fn with_batches_of(size: u64) -> Self {
         Self {
             batches: BatchDefaults {
                 batch_size: Some(size),
@@ -270,13 +256,13 @@ impl DeliveryNeeds {
 
 /// Defaults of `[delivery]` that suit a sink. `None` = the default of jetsink.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub(crate) struct BatchDefaults {
+pub struct BatchDefaults {
     /// Messages of a batch.
     pub batch_size: Option<u64>,
     /// Bytes of a batch.
     pub batch_bytes: Option<ByteSize>,
     /// How long a batch that is not full waits for more.
-    pub(crate) linger: Option<ConfigDuration>,
+    pub linger: Option<ConfigDuration>,
     /// Batches that jetsink works on at once.
     pub max_in_flight_batches: Option<u64>,
     /// The order in which the sink stores records.
@@ -287,7 +273,7 @@ pub(crate) struct BatchDefaults {
 
 /// What jetsink must know about the key of a sink to check the rest of the configuration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct RecordKey {
+pub struct RecordKey {
     /// The key, or the name of the table or index, takes a value from the subject.
     pub separates_subjects: bool,
     /// The key reads a field in `before` or `after`, as an event of Debezium has them.
@@ -296,7 +282,7 @@ pub(crate) struct RecordKey {
 
 /// A resource that two pipelines of a directory cannot both name.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ExclusiveUse {
+pub struct ExclusiveUse {
     /// The key of the sink that names the resource.
     pub key: &'static str,
     /// The resource in words, without secrets: `the directory /data/orders`.
@@ -307,7 +293,7 @@ pub(crate) struct ExclusiveUse {
 
 impl ExclusiveUse {
     /// The use of this resource.
-    pub(crate) const fn new(key: &'static str, resource: String, remedy: &'static str) -> Self {
+    pub const fn new(key: &'static str, resource: String, remedy: &'static str) -> Self {
         Self {
             key,
             resource,
@@ -316,7 +302,7 @@ impl ExclusiveUse {
     }
 
     /// The use of the directory that the key `directory` names.
-    pub(crate) fn of_directory(directory: &Path) -> Self {
+    pub fn of_directory(directory: &Path) -> Self {
         let absolute = std::path::absolute(directory).unwrap_or_else(|_| directory.into());
         let normalized: PathBuf = absolute.components().collect();
         let resource = format!("the directory {}", normalized.display());

@@ -2,7 +2,7 @@
 
 /// A reason not to write, which the review of a start turns into a refusal.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Hazard {
+pub enum Hazard {
     /// MySQL cannot turn off the triggers of a replica's table.
     Triggers {
         table: String,

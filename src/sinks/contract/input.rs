@@ -3,30 +3,30 @@
 
 use std::borrow::Cow;
 
-use crate::base::secret::{REDACTED, names_credential, without_credentials};
+use jetsink_base::secret::{REDACTED, names_credential, without_credentials};
 
 /// The result of [`SinkSettings::input`](super::SinkSettings::input): named parts, such as the method,
 /// the URL, each header and the body. It has no secret of the configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SinkInput {
-    pub(crate) parts: Vec<InputPart>,
+    pub parts: Vec<InputPart>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct InputPart {
+pub struct InputPart {
     /// `explain --format json` prints it, so it must not change.
-    pub(crate) name: &'static str,
-    pub(crate) value: Vec<u8>,
+    pub name: &'static str,
+    pub value: Vec<u8>,
 }
 
 impl SinkInput {
-    pub(crate) fn add(&mut self, name: &'static str, value: impl AsRef<[u8]>) {
+    pub fn add(&mut self, name: &'static str, value: impl AsRef<[u8]>) {
         let value = value.as_ref().to_vec();
         self.parts.push(InputPart { name, value });
     }
 
     /// Adds a header, without its value if its name is that of a credential.
-    pub(super) fn add_header(&mut self, name: &str, value: &[u8]) {
+    pub fn add_header(&mut self, name: &str, value: &[u8]) {
         let value = if names_credential(name) {
             Cow::Borrowed(REDACTED)
         } else {
@@ -36,7 +36,7 @@ impl SinkInput {
     }
 
     /// Replaces these texts in each part. Returns whether any part had one.
-    pub(crate) fn hide(&mut self, credentials: &[String]) -> bool {
+    pub fn hide(&mut self, credentials: &[String]) -> bool {
         let mut has_hidden = false;
         for part in &mut self.parts {
             let mut shown = Vec::with_capacity(part.value.len());
@@ -51,7 +51,7 @@ impl SinkInput {
     }
 
     /// Says how the real write can differ from the other parts.
-    pub(crate) fn add_note(&mut self, text: &str) {
+    pub fn add_note(&mut self, text: &str) {
         self.add("note", text);
     }
 }

@@ -1,7 +1,7 @@
 //! Destinations in which the last write wins, even if its message is older.
 
-use crate::delivery::BoxFuture;
-use crate::message::record::Record;
+use jetsink_delivery::BoxFuture;
+use jetsink_message::record::Record;
 
 /// Tells a redrive which messages overwrite each other. It writes nothing.
 pub trait LastWriteWins: Send + Sync {
@@ -42,15 +42,13 @@ impl<F: Fn(&Record) -> Option<u64> + Send + Sync> LastWriteWins for F {
 }
 
 /// The targets of a sink that computes them from a template.
-#[cfg(any(feature = "http", feature = "mqtt"))]
-pub(super) struct TemplateTargets<F> {
+pub struct TemplateTargets<F> {
     /// Computes [`LastWriteWins::target`]. `None` if the template is in an unreadable secret.
-    pub(super) target: Option<F>,
-    pub(super) is_partial: bool,
-    pub(super) follows_from_subject: bool,
+    pub target: Option<F>,
+    pub is_partial: bool,
+    pub follows_from_subject: bool,
 }
 
-#[cfg(any(feature = "http", feature = "mqtt"))]
 impl<F: Fn(&Record) -> Option<u64> + Send + Sync> LastWriteWins for TemplateTargets<F> {
     fn target(&self, record: &Record) -> Option<u64> {
         self.target

@@ -1,13 +1,14 @@
 //! What `jetsink run --load-again` needs of a sink that lists its stored messages apart from its data,
 //! as in a ledger or an index. Such a sink skips the listed messages, even if their data is gone.
 
+use jetsink_delivery::BoxFuture;
+use jetsink_message::envelope::SourceNames;
+
 use super::OpenError;
-use crate::delivery::BoxFuture;
-use crate::message::envelope::SourceNames;
 
 /// What is left of the data of the listed messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum ListedData {
+pub enum ListedData {
     /// With these settings, the data itself shows the sink which messages it has.
     NotListed,
     /// The destination is missing or empty.
@@ -18,7 +19,7 @@ pub(crate) enum ListedData {
     Obstructs(String),
 }
 
-pub(crate) trait MessageList: Sync {
+pub trait MessageList: Sync {
     /// Changes nothing.
     fn listed_data<'a>(
         &'a self,

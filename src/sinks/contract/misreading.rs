@@ -1,22 +1,18 @@
 //! Settings of a sink that cannot mean what was typed, and the values from which a sink makes its keys.
 
-use crate::message::record::{FieldPath, Template};
+use jetsink_message::record::{FieldPath, Template};
 
 /// A text that the sink would take literally. It quotes nothing, since the text can have a secret.
 #[derive(Debug)]
-pub(crate) struct Misreading {
-    pub(crate) seen: String,
-    pub(crate) remedy: String,
-    pub(crate) corrects: Corrected,
+pub struct Misreading {
+    pub seen: String,
+    pub remedy: String,
+    pub corrects: Corrected,
 }
 
 impl Misreading {
     /// For the subject, topic or key in the setting with this whole path.
-    pub(super) fn of_template(
-        setting: &str,
-        template: &Template,
-        corrects: Corrected,
-    ) -> Option<Self> {
+    pub fn of_template(setting: &str, template: &Template, corrects: Corrected) -> Option<Self> {
         template.has_literal_path().then(|| Self {
             seen: format!(
                 "{setting} has double braces around a field, so no value would be filled in"
@@ -29,33 +25,26 @@ impl Misreading {
 
 /// What a correction changes of the things that a durable records.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Corrected {
+pub enum Corrected {
     /// The address, apart from its URL.
     Address,
     Url,
     /// One of the [decisive settings](super::SinkFacts::decisive_settings).
-    #[cfg_attr(
-        not(feature = "kafka"),
-        expect(dead_code, reason = "only that sink has such a template")
-    )]
     Setting(String),
 }
 
 /// A value of the message that says which record the message replaces, or where it goes.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct KeyValue {
+pub struct KeyValue {
     /// The whole path of the setting that reads the value.
-    pub(crate) setting: String,
+    pub setting: String,
     /// As a mask would name it.
-    pub(crate) path: String,
+    pub path: String,
 }
 
 impl KeyValue {
     /// The values at these paths, which the setting with this whole path reads.
-    pub(super) fn all<'a>(
-        setting: &str,
-        paths: impl IntoIterator<Item = &'a FieldPath>,
-    ) -> Vec<Self> {
+    pub fn all<'a>(setting: &str, paths: impl IntoIterator<Item = &'a FieldPath>) -> Vec<Self> {
         let value = |path: &FieldPath| Self {
             setting: setting.to_owned(),
             path: path.to_string(),

@@ -1,66 +1,66 @@
 //! The settings of a sink's table as plain data, for the commands that propose, check or export
-//! columns. [`SqlSink`](super::sql_sink::SqlSink) has the hooks that reach a database.
+//! columns. [`SqlSink`](crate::sql::sink::SqlSink) has the hooks that reach a database.
 
 use std::collections::BTreeMap;
 
+use jetsink_base::value::{ColumnOptions, DataType, Digits};
+use jetsink_message::expression::{Operand, RowExpression};
+use jetsink_message::proposal::shape::Shape;
+use jetsink_message::record::FieldPath;
 use serde::{Deserialize, Serialize};
 
-use crate::base::value::{ColumnOptions, DataType, Digits};
-use crate::message::expression::{Operand, RowExpression};
-use crate::message::proposal::shape::Shape;
-use crate::message::record::FieldPath;
-use crate::sinks::misreading::KeyValue;
+use crate::misreading::KeyValue;
 
 /// The settings of a table, and the limits of its database.
 #[derive(Clone, Debug, Default)]
 pub struct TableOutline {
     /// The setting `rows`: an expression for the items of a message that get one row each.
-    pub(crate) rows: Option<RowExpression>,
+    pub rows: Option<RowExpression>,
     /// Whether the sink has the setting `rows`.
-    pub(crate) supports_rows: bool,
+    pub supports_rows: bool,
     /// Whether the sink can take the setting `ledger`.
-    pub(crate) supports_ledger: bool,
+    pub supports_ledger: bool,
     /// The setting `ledger`.
-    pub(crate) ledger: Option<String>,
+    pub ledger: Option<String>,
     /// The setting `follow_source`.
-    pub(crate) follows_source: bool,
+    pub follows_source: bool,
     /// Whether `delete_when` is set.
-    pub(crate) has_delete_condition: bool,
+    pub has_delete_condition: bool,
     /// The setting `add_columns`.
-    pub(crate) adds_columns: bool,
+    pub adds_columns: bool,
     /// Whether `sql` is set.
-    pub(crate) has_statements: bool,
+    pub has_statements: bool,
     /// Whether `sql` can update or delete rows, and `merge_key` does not guard their values.
-    pub(crate) can_set_rows_back: bool,
+    pub can_set_rows_back: bool,
     /// Whether `existing_row` is set.
-    pub(crate) has_row_choice: bool,
+    pub has_row_choice: bool,
     /// Whether `merge_key` is set.
-    pub(crate) has_merge_key: bool,
+    pub has_merge_key: bool,
     /// Whether `tables` is set.
-    pub(crate) has_several_tables: bool,
+    pub has_several_tables: bool,
     /// Whether the database can update single rows, as `jetsink audit --fill` does.
-    pub(crate) supports_fill: bool,
+    pub supports_fill: bool,
     /// Whether the sink names a table of an SQL database, and so has a catalog.
-    pub(crate) names_sql_table: bool,
+    pub names_sql_table: bool,
     /// The columns of the setting `key`.
-    pub(crate) key: Vec<String>,
+    pub key: Vec<String>,
     /// The parameters of the setting `merge_key`.
-    pub(crate) merge_key: Vec<String>,
-    pub(crate) limits: ColumnLimits,
+    pub merge_key: Vec<String>,
+    pub limits: ColumnLimits,
     /// The names that this sink needs itself, beside those that every table has.
-    pub(crate) reserved: Vec<String>,
+    pub reserved: Vec<String>,
     /// The setting `keep_headers`.
-    pub(crate) keep_headers: Vec<String>,
+    pub keep_headers: Vec<String>,
     /// The configured columns, in the order of the file.
-    pub(crate) values: Vec<(String, RowExpression)>,
+    pub values: Vec<(String, RowExpression)>,
     /// The options of those columns that have any.
-    pub(crate) options: BTreeMap<String, ColumnOptions>,
+    pub options: BTreeMap<String, ColumnOptions>,
 }
 
 /// How a message that is applied late, as by a redrive, can undo newer ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum LateMessageRisk {
+pub enum LateMessageRisk {
     /// The statements in `sql` can update or delete rows.
     SetsRowsBack,
     /// `merge_key` guards only the values that jetsink has written with it.
@@ -68,7 +68,7 @@ pub(crate) enum LateMessageRisk {
 }
 
 impl TableOutline {
-    pub(crate) const fn late_message_risk(&self) -> Option<LateMessageRisk> {
+    pub const fn late_message_risk(&self) -> Option<LateMessageRisk> {
         if self.has_merge_key {
             Some(LateMessageRisk::BeyondMergeKey)
         } else if self.can_set_rows_back {
@@ -78,35 +78,24 @@ impl TableOutline {
         }
     }
 
-    /// A Parquet file with only its built-in columns.
-    #[cfg(feature = "object_store")]
-    pub(crate) fn of_parquet() -> Self {
-        crate::sinks::kit::parquet::outline(&super::DeclaredColumns::default())
-    }
-
     /// Adds a column at the end.
-    pub(crate) fn add_column(
-        &mut self,
-        name: String,
-        value: RowExpression,
-        options: ColumnOptions,
-    ) {
+    pub fn add_column(&mut self, name: String, value: RowExpression, options: ColumnOptions) {
         self.options.insert(name.clone(), options);
         self.values.push((name, value));
     }
 
     /// Whether the sink fills a column of this name itself.
-    pub(crate) fn has_builtin(&self, column: &str) -> bool {
+    pub fn has_builtin(&self, column: &str) -> bool {
         self.reserved.iter().any(|name| name == column)
     }
 
     /// The options of a configured column.
-    pub(crate) fn options_of(&self, column: &str) -> ColumnOptions {
+    pub fn options_of(&self, column: &str) -> ColumnOptions {
         self.options.get(column).cloned().unwrap_or_default()
     }
 
     /// The name of a column that stores the whole payload.
-    pub(crate) fn payload_column(&self) -> Option<&str> {
+    pub fn payload_column(&self) -> Option<&str> {
         let mut values = self.values.iter();
         let configured = values.find(|(_, value)| value.is_whole_payload());
         let configured = configured.map(|(name, _)| name.as_str());
@@ -114,7 +103,7 @@ impl TableOutline {
     }
 
     /// Whether the table has a key that several messages can share.
-    pub(in crate::sinks) fn has_shared_keys(&self) -> bool {
+    pub fn has_shared_keys(&self) -> bool {
         let is_unique = |column: &String| match self.values.iter().find(|(name, _)| name == column)
         {
             Some((_, value)) => value.reads(FieldPath::identifies_message),
@@ -124,7 +113,7 @@ impl TableOutline {
     }
 
     /// The values of which `key` and `merge_key` are made, in a table of the sink with this name.
-    pub(in crate::sinks) fn key_values(&self, sink: &str) -> Vec<KeyValue> {
+    pub fn key_values(&self, sink: &str) -> Vec<KeyValue> {
         let array = self.rows.as_ref().and_then(RowExpression::as_path);
         let mut values = Vec::new();
         for (name, value) in &self.values {
@@ -148,7 +137,7 @@ impl TableOutline {
     }
 
     /// Whether no column has the subject or a part of it.
-    pub(crate) fn drops_subject(&self) -> bool {
+    pub fn drops_subject(&self) -> bool {
         let is_of_subject =
             |path: &FieldPath| path.follows_from_subject() && path.to_string() != "stream";
         let is_read = self
@@ -158,28 +147,28 @@ impl TableOutline {
         !(self.values.is_empty() || is_read || self.has_builtin("subject"))
     }
 
-    pub(crate) fn column_values(&self) -> Vec<(String, RowExpression)> {
+    pub fn column_values(&self) -> Vec<(String, RowExpression)> {
         self.values.clone()
     }
 }
 
 /// What a database can store in one row.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ColumnLimits {
+pub struct ColumnLimits {
     /// The room for the configured columns, in the unit of `width_of`.
-    pub(crate) row_width: usize,
+    pub row_width: usize,
     /// How much of the row a column of this type uses.
-    pub(crate) width_of: fn(&DataType) -> usize,
+    pub width_of: fn(&DataType) -> usize,
     /// Whether a decimal is shown with all digits of its type, so that it should have a size.
-    pub(crate) pads_decimals: bool,
-    pub(crate) decimals: DecimalStorage,
+    pub pads_decimals: bool,
+    pub decimals: DecimalStorage,
     /// Without a type for arrays, the database stores them as JSON, which cannot hold bytes.
-    pub(crate) has_arrays: bool,
+    pub has_arrays: bool,
 }
 
 /// How a database stores a `decimal` that is declared without a size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum DecimalStorage {
+pub enum DecimalStorage {
     AnyLength,
     /// With a size that jetsink chooses.
     Sized,
@@ -189,7 +178,7 @@ pub(crate) enum DecimalStorage {
 
 impl ColumnLimits {
     /// SQLite has at most 2,000 columns, of any size.
-    pub(crate) const DEFAULT: Self = Self {
+    pub const DEFAULT: Self = Self {
         row_width: 1900,
         width_of: |_| 1,
         pads_decimals: false,
@@ -198,7 +187,7 @@ impl ColumnLimits {
     };
 
     /// The type to propose for the type that a schema declares, and the sampled values.
-    pub(crate) fn lossless(&self, declared: DataType, sample: &Shape) -> DataType {
+    pub fn lossless(&self, declared: DataType, sample: &Shape) -> DataType {
         let is_long_integer = matches!(
             declared,
             DataType::Decimal(Some(Digits {
@@ -218,7 +207,7 @@ impl ColumnLimits {
     }
 
     /// The type to propose for the sampled values. A decimal can get the size that it has in Parquet.
-    pub(crate) fn type_for(&self, sample: &Shape) -> DataType {
+    pub fn type_for(&self, sample: &Shape) -> DataType {
         let data_type = sample.data_type();
         if self.refuses(&data_type, sample) {
             DataType::Text
@@ -250,8 +239,9 @@ impl Default for ColumnLimits {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_base::clock::Timestamp;
+
     use super::*;
-    use crate::base::clock::Timestamp;
 
     #[test]
     fn a_proposed_type_takes_each_sampled_number() {

@@ -2,11 +2,11 @@
 
 use std::ops::RangeInclusive;
 
-use crate::base::clock::Timestamp;
-use crate::delivery::BoxFuture;
-use crate::disposition::Fault;
-use crate::message::envelope::Identity;
-use crate::message::record::Record;
+use jetsink_base::clock::Timestamp;
+use jetsink_delivery::BoxFuture;
+use jetsink_disposition::Fault;
+use jetsink_message::envelope::Identity;
+use jetsink_message::record::Record;
 
 /// Lists the records of one stream at a destination.
 ///
@@ -123,7 +123,7 @@ pub struct StoredRecord {
     /// Whether one of the items has several rows.
     pub has_duplicates: bool,
     /// The message has emptied the table, and so supersedes all older messages.
-    pub(crate) is_truncate: bool,
+    pub is_truncate: bool,
 }
 
 impl StoredRecord {
@@ -163,7 +163,7 @@ pub enum RecordTime {
 
 impl RecordTime {
     /// Whether the record can be that of a message with this timestamp.
-    pub(crate) const fn fits(self, message: Timestamp) -> bool {
+    pub const fn fits(self, message: Timestamp) -> bool {
         match self {
             Self::Exact(time) => time.0 == message.0,
             Self::Microseconds(time) => time == message.0.div_euclid(1000),

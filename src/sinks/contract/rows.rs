@@ -13,8 +13,7 @@ pub struct TableRows {
 
 impl TableRows {
     /// The one row of a sink that names no table.
-    #[cfg(feature = "object_store")]
-    pub(super) fn single(row: Vec<RowValue>) -> Self {
+    pub fn single(row: Vec<RowValue>) -> Self {
         Self {
             table: None,
             rows: vec![row],

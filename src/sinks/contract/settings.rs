@@ -4,18 +4,19 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::value::Checks;
+use jetsink_delivery::{BoxFuture, Sink};
+use jetsink_diagnostics::{Code, Detail, Finding, KnownCause};
+use jetsink_disposition::Refusal;
+use jetsink_jetstream::connection::ConnectionSettings;
+use jetsink_jetstream::preflight::DestinationHistory;
+use jetsink_message::envelope::SourceNames;
+use jetsink_message::record::Record;
+
 use super::abilities::Abilities;
 use super::facts::{FactsContext, SinkFacts};
 use super::input::SinkInput;
-use super::table::sql_failure::SqlFailureCause;
-use crate::base::value::Checks;
-use crate::delivery::{BoxFuture, Sink};
-use crate::diagnostics::{Code, Detail, Finding, KnownCause};
-use crate::disposition::Refusal;
-use crate::jetstream::preflight::DestinationHistory;
-use crate::message::envelope::SourceNames;
-use crate::message::record::Record;
-use crate::nats::ConnectionSettings;
+use crate::sql::failure::SqlFailureCause;
 
 /// The settings of one sink.
 ///
@@ -99,7 +100,7 @@ pub struct DestinationCheck {
     /// The destination keeps the records of a key side by side, as a topic without compaction does.
     pub only_appends: bool,
     /// The finding for a table that keeps the sink from opening.
-    pub(crate) unfit_table: Option<Finding>,
+    pub unfit_table: Option<Finding>,
     /// Why nothing is known, if the destination does not respond.
     pub outage: Option<Outage>,
 }
@@ -113,16 +114,16 @@ pub struct RowCheck {
 }
 
 impl RowCheck {
-    pub(in crate::sinks) fn add(&mut self, table: &str, try_record: Arc<TryRecord>) {
+    pub fn add(&mut self, table: &str, try_record: Arc<TryRecord>) {
         self.tables.push((table.to_owned(), try_record));
     }
 
-    pub(in crate::sinks) fn extend(&mut self, other: Self) {
+    pub fn extend(&mut self, other: Self) {
         self.tables.extend(other.tables);
     }
 
     /// The warnings about the values of a message, or why the table would refuse it.
-    pub(crate) fn try_record(&self, table: &str, record: &Record) -> Result<Vec<Finding>, Refusal> {
+    pub fn try_record(&self, table: &str, record: &Record) -> Result<Vec<Finding>, Refusal> {
         match self.tables.iter().find(|(name, _)| name == table) {
             Some((_, try_record)) => try_record(record),
             None => Ok(Vec::new()),
@@ -130,7 +131,7 @@ impl RowCheck {
     }
 
     /// As [`Self::try_record`], for the first table or for the statements of a ledger.
-    pub(crate) fn try_first(&self, record: &Record) -> Result<Vec<Finding>, Refusal> {
+    pub fn try_first(&self, record: &Record) -> Result<Vec<Finding>, Refusal> {
         let first = self.tables.first();
         first.map_or_else(|| Ok(Vec::new()), |(_, try_record)| try_record(record))
     }
@@ -181,7 +182,7 @@ pub enum OpenError {
 }
 
 impl OpenError {
-    pub(crate) const fn cause(&self) -> Option<KnownCause> {
+    pub const fn cause(&self) -> Option<KnownCause> {
         match self {
             Self::Down(outage) => outage.detail.cause(),
             Self::Refused(_) | Self::Locked(_) => None,
@@ -195,7 +196,7 @@ pub struct Outage {
     /// The text for logs.
     pub detail: Detail,
     /// `None` unless an SQL sink is down.
-    pub(crate) cause: Option<SqlFailureCause>,
+    pub cause: Option<SqlFailureCause>,
 }
 
 impl<Text: Into<Detail>> From<Text> for Outage {

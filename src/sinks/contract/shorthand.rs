@@ -5,16 +5,13 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use jetsink_base::input::expand_home;
+use jetsink_base::secret::Secret;
+use jetsink_base::value::{InvalidValue, PostgresUrl};
 use percent_encoding::percent_decode_str;
 
-use super::SinkTable;
-use super::kit::disk::holds_objects;
-use crate::base::input::expand_home;
-use crate::base::secret::Secret;
-use crate::base::value::{InvalidValue, PostgresUrl};
-
 /// A sink that `--to` can name.
-pub(crate) trait Shorthand: Sync {
+pub trait Shorthand: Sync {
     fn forms(&self) -> Forms;
 
     /// Translates an address with one of the schemes. Its errors must not quote the address.
@@ -22,35 +19,35 @@ pub(crate) trait Shorthand: Sync {
 }
 
 /// The keys of a sink that a value of `--format` sets.
-pub(super) type FormatKeys = (&'static str, &'static [(&'static str, &'static str)]);
+pub(crate) type FormatKeys = (&'static str, &'static [(&'static str, &'static str)]);
 
 /// How flags name a sink, and what they mean for its keys.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Forms {
+pub struct Forms {
     /// The form, for a person: `sqlite:FILE`.
-    pub(super) form: &'static str,
+    pub form: &'static str,
     /// What can stand before the first colon. An empty text stands for a path, and `-` for itself.
-    pub(super) schemes: &'static [&'static str],
+    pub schemes: &'static [&'static str],
     /// An address without `://` is a local path.
-    pub(super) is_local: bool,
+    pub is_local: bool,
     /// A path chooses this sink if `--format` has this value.
-    pub(super) format_of_paths: Option<&'static str>,
-    pub(super) formats: &'static [FormatKeys],
+    pub format_of_paths: Option<&'static str>,
+    pub formats: &'static [FormatKeys],
     /// The address is a directory, below which each stream can have its own.
-    pub(crate) has_directories: bool,
+    pub has_directories: bool,
     /// The keys that can name the directory, table or index of one pipeline.
-    pub(crate) own_part_keys: &'static [&'static str],
+    pub own_part_keys: &'static [&'static str],
     /// The sink takes the headers of `--header`.
-    pub(crate) takes_headers: bool,
+    pub takes_headers: bool,
     /// `--key` names the id of the sink's documents, and not columns.
-    pub(crate) has_documents: bool,
+    pub has_documents: bool,
 }
 
 impl Forms {
     /// For a sink that can write payloads as they are.
-    pub(super) const ONLY_TEXT: &'static [FormatKeys] = &[("text", &[])];
+    pub const ONLY_TEXT: &'static [FormatKeys] = &[("text", &[])];
 
-    pub(super) const fn new(form: &'static str, schemes: &'static [&'static str]) -> Self {
+    pub const fn new(form: &'static str, schemes: &'static [&'static str]) -> Self {
         Self {
             form,
             schemes,
@@ -63,23 +60,10 @@ impl Forms {
             has_documents: false,
         }
     }
-
-    /// The forms of the sink with this name, which only a file may be able to choose.
-    pub(crate) fn of(sink: &str) -> Self {
-        let sinks = SinkTable::default();
-        let mut shorthands = sinks.shorthands().into_iter();
-        let of_file = Self {
-            own_part_keys: &["directory", "table"],
-            ..Self::new("", &[])
-        };
-        shorthands
-            .find(|(name, _)| *name == sink)
-            .map_or(of_file, |(_, sink)| sink.forms())
-    }
 }
 
 /// What the command line says about the destination.
-pub(crate) struct Address<'a> {
+pub struct Address<'a> {
     /// The value of `--to`. It can contain a secret.
     pub text: &'a str,
     /// The value of `--table`, or a name made from that of the stream.
@@ -88,7 +72,7 @@ pub(crate) struct Address<'a> {
 
 /// The keys of a sink that an address stands for.
 #[derive(Clone)]
-pub(crate) struct Destination {
+pub struct Destination {
     /// The normalized address, from which the name of the durable is derived.
     identity: String,
     keys: Vec<(&'static str, String)>,
@@ -99,7 +83,7 @@ pub(crate) struct Destination {
     secret: Option<UrlSecret>,
     warning: Option<String>,
     /// The scheme, if it leads to another host without TLS and does not say so.
-    pub(crate) implicitly_plain: Option<String>,
+    pub implicitly_plain: Option<String>,
 }
 
 /// How a generated configuration file refers to the secret in `url`: by an environment variable for
@@ -119,7 +103,7 @@ impl Destination {
     /// `identity` names the durable, so it must never change from one release to the next. It is
     /// equal for two spellings of one destination, differs between destinations, and leaves out
     /// credentials.
-    pub(crate) const fn new(identity: String) -> Self {
+    pub const fn new(identity: String) -> Self {
         Self {
             identity,
             keys: Vec::new(),
@@ -132,33 +116,33 @@ impl Destination {
     }
 
     /// Sets a key of the sink's table.
-    pub(crate) fn with(mut self, key: &'static str, value: impl Into<String>) -> Self {
+    pub fn with(mut self, key: &'static str, value: impl Into<String>) -> Self {
         self.keys.push((key, value.into()));
         self
     }
 
     /// Sets a key that takes something other than text, such as a list.
-    pub(crate) fn with_value(mut self, key: &'static str, value: impl Into<toml::Value>) -> Self {
+    pub fn with_value(mut self, key: &'static str, value: impl Into<toml::Value>) -> Self {
         self.values.push((key, value.into()));
         self
     }
 
-    pub(crate) fn values(&self) -> &[(&'static str, toml::Value)] {
+    pub fn values(&self) -> &[(&'static str, toml::Value)] {
         &self.values
     }
 
     /// Sets a key as `--set` would.
-    pub(crate) fn with_setting(mut self, key: &'static str, text: &str) -> Self {
+    pub fn with_setting(mut self, key: &'static str, text: &str) -> Self {
         self.settings.push((key, Secret::new(text.to_owned())));
         self
     }
 
-    pub(crate) fn settings(&self) -> &[(&'static str, Secret)] {
+    pub fn settings(&self) -> &[(&'static str, Secret)] {
         &self.settings
     }
 
     /// Notes that `url` has a password. A file gets `url_without`, and `password_env`.
-    pub(crate) fn with_password_in(mut self, variable: &'static str, url_without: String) -> Self {
+    pub fn with_password_in(mut self, variable: &'static str, url_without: String) -> Self {
         self.secret = Some(UrlSecret::Password {
             variable,
             url_without,
@@ -167,33 +151,33 @@ impl Destination {
     }
 
     /// Notes that `url` has a secret that no other key can take. A file gets `url_env`.
-    pub(crate) fn with_url_in(mut self, variable: &'static str) -> Self {
+    pub fn with_url_in(mut self, variable: &'static str) -> Self {
         self.secret = Some(UrlSecret::Whole { variable });
         self
     }
 
     /// Notes that the address probably does not mean what the user expects.
-    pub(crate) fn with_warning(mut self, warning: Option<String>) -> Self {
+    pub fn with_warning(mut self, warning: Option<String>) -> Self {
         self.warning = warning;
         self
     }
 
-    pub(crate) fn warning(&self) -> Option<&str> {
+    pub fn warning(&self) -> Option<&str> {
         self.warning.as_deref()
     }
 
-    pub(crate) fn identity(&self) -> &str {
+    pub fn identity(&self) -> &str {
         &self.identity
     }
 
     /// The keys, with the secrets of the address.
-    pub(crate) fn keys(&self) -> Vec<(&'static str, String)> {
+    pub fn keys(&self) -> Vec<(&'static str, String)> {
         self.keys.clone()
     }
 
     /// The variable that [`keys_without_secrets`](Self::keys_without_secrets) names, and the value
     /// that the address has for it.
-    pub(crate) fn secret_variable(&self) -> Option<(&'static str, Secret)> {
+    pub fn secret_variable(&self) -> Option<(&'static str, Secret)> {
         let (_, url) = self.keys.iter().find(|(key, _)| *key == "url")?;
         let (variable, value) = match self.secret.as_ref()? {
             UrlSecret::Whole { variable } => (variable, url.clone()),
@@ -203,7 +187,7 @@ impl Destination {
     }
 
     /// The keys for a file: they name a variable in place of a secret.
-    pub(crate) fn keys_without_secrets(&self) -> Vec<(&'static str, String)> {
+    pub fn keys_without_secrets(&self) -> Vec<(&'static str, String)> {
         let mut keys = match &self.secret {
             None => return self.keys(),
             Some(UrlSecret::Whole { variable }) => vec![("url_env", (*variable).to_owned())],
@@ -239,91 +223,14 @@ fn password_of(url: &str) -> Option<String> {
 }
 
 impl<'a> Address<'a> {
-    pub(crate) const fn new(text: &'a str, table: &'a str) -> Self {
+    pub const fn new(text: &'a str, table: &'a str) -> Self {
         Self { text, table }
-    }
-
-    /// The name of the sink, and its keys.
-    ///
-    /// # Errors
-    /// No sink of this build has this form, or the sink cannot read the address.
-    pub(crate) fn resolve(&self) -> Result<(&'static str, Destination), InvalidValue> {
-        let sinks = SinkTable::default();
-        let shorthands = sinks.shorthands();
-        let scheme = self.scheme();
-        let chosen = shorthands
-            .iter()
-            .find(|(_, shorthand)| shorthand.forms().schemes.contains(&scheme));
-        let Some((name, shorthand)) = chosen else {
-            let forms: Vec<_> = shorthands
-                .iter()
-                .map(|(_, sink)| sink.forms().form)
-                .collect();
-            // The scheme for TLS ends with an s.
-            let names = [scheme, scheme.strip_suffix('s').unwrap_or(scheme)];
-            let left_out = names.into_iter().find_map(SinkTable::remedy_if_left_out);
-            let remedy = left_out.unwrap_or_else(|| {
-                format!(
-                    "write one of {}; begin a directory with ./ if its name has a colon or an equals sign",
-                    forms.join(", ")
-                )
-            });
-            return Err(InvalidValue::new("has an unsupported URL scheme", remedy));
-        };
-        Ok((name, shorthand.read(self)?))
-    }
-
-    /// As [`resolve`](Self::resolve), with the value of `--format`, which can choose the sink of a path.
-    pub(crate) fn resolve_for(
-        &self,
-        format: Option<&str>,
-    ) -> Result<(&'static str, Destination), InvalidValue> {
-        let sinks = SinkTable::default();
-        let format = format.filter(|_| self.as_path().is_some());
-        let mut shorthands = sinks.shorthands().into_iter();
-        let of_format =
-            shorthands.find(|(_, sink)| format.is_some() && sink.forms().format_of_paths == format);
-        let (sink, destination) = match of_format {
-            Some((name, shorthand)) => (name, shorthand.read(self)?),
-            None => self.resolve()?,
-        };
-        if !(Forms::of(sink).has_directories && self.has_template()) {
-            return Ok((sink, destination));
-        }
-        let remedy = format!(
-            "for a directory for each value, end --to before the braces, and add the rest as in \
-             --set 'sink.{sink}.partition={{payload.service}}'"
-        );
-        if self.as_path().is_some() && self.text.contains("${") {
-            return Err(InvalidValue::new(
-                "has ${…}, but jetsink does not replace variables",
-                "let the shell replace it within double quotes, or write a file whose url_env names the variable",
-            ));
-        }
-        if self.as_path().is_some() {
-            return Err(InvalidValue::new("is not a template", remedy));
-        }
-        // The name of an object can have braces.
-        let warning = format!("--to is not a template; {remedy}");
-        Ok((sink, destination.with_warning(Some(warning))))
-    }
-
-    /// Whether the address has braces other than those of the daemon or its partition.
-    fn has_template(&self) -> bool {
-        let text = self.text.replace("{instance}", "");
-        text.replace("{partition}", "").contains('{')
-    }
-
-    /// Whether the address is a local directory that the object_store sink has written.
-    pub(crate) fn holds_objects(&self) -> bool {
-        self.as_path()
-            .is_some_and(|path| holds_objects(Path::new(&path)))
     }
 
     /// The scheme, which is empty for a path. A mistyped URL or a connection string such as
     /// `host=db password=…` has a scheme that no sink knows. Otherwise it would become the name of
     /// a directory, with its password.
-    fn scheme(&self) -> &str {
+    pub fn scheme(&self) -> &str {
         let first = self.text.split('/').next().unwrap_or_default();
         match first.split_once(':') {
             Some(("", _)) => first,
@@ -334,22 +241,13 @@ impl<'a> Address<'a> {
     }
 
     /// The path, if the address names a file or a directory.
-    pub(super) fn as_path(&self) -> Option<String> {
+    pub fn as_path(&self) -> Option<String> {
         let is_path = ["", "file"].contains(&self.scheme());
         self.path().ok().filter(|_| is_path)
     }
 
-    /// The path as it is written, if the address names a local one that is relative.
-    pub(crate) fn relative_path(&self) -> Option<PathBuf> {
-        let sinks = SinkTable::default();
-        let mut forms = sinks.shorthands().into_iter().map(|(_, sink)| sink.forms());
-        let is_local = forms.any(|forms| forms.is_local && forms.schemes.contains(&self.scheme()));
-        let path = expand_home(Path::new(self.rest()));
-        (is_local && !self.rest().contains("://") && path.is_relative()).then(|| path.into_owned())
-    }
-
     /// The text without its scheme, and without the two slashes after it.
-    pub(crate) fn rest(&self) -> &str {
+    pub fn rest(&self) -> &str {
         let after_colon = self.text.strip_prefix(self.scheme());
         after_colon
             .and_then(|rest| rest.strip_prefix(':'))
@@ -359,7 +257,7 @@ impl<'a> Address<'a> {
     /// [`rest`](Self::rest) as an absolute path without links, whether it exists yet or not.
     ///
     /// It fails if it is empty, or the working directory cannot be read.
-    pub(crate) fn path(&self) -> Result<String, InvalidValue> {
+    pub fn path(&self) -> Result<String, InvalidValue> {
         let path = std::path::absolute(expand_home(Path::new(self.rest()))).map_err(|error| {
             InvalidValue::new(format!("is not a path: {error}"), "write a path")
         })?;
@@ -407,18 +305,5 @@ mod tests {
         ] {
             assert_eq!(password_of(url).as_deref(), password, "{url}");
         }
-    }
-
-    #[test]
-    fn a_guessed_address_gets_the_flags_that_it_means() {
-        for (text, flag) in [
-            ("nats://hub:4222", "/ARCHIVE/archive.{subject}"),
-            ("logs/{payload.service}", "sink.file.partition"),
-        ] {
-            let refusal = Address::new(text, "").resolve_for(None).unwrap_err();
-            assert!(refusal.remedy.contains(flag), "{}", refusal.remedy);
-        }
-        let own = Address::new("logs/{instance}/{partition}", "");
-        assert!(own.resolve_for(None).is_ok());
     }
 }

@@ -3,17 +3,17 @@
 //!
 //! Each of the last three keys names a *secret source*, which is read whenever the URL is needed.
 
-use crate::base::error::chain;
-use crate::base::secret::SecretSource;
-use crate::base::value::secret::secret_setting;
-use crate::base::value::{Checks, InvalidValue, Mistake, Url};
+use jetsink_base::error::chain;
+use jetsink_base::secret::SecretSource;
+use jetsink_base::secret_setting;
+use jetsink_base::value::{Checks, InvalidValue, Mistake, Url};
 
 secret_setting! {
-    pub(in crate::sinks) UrlSource, "the URL, instead of `url`": "url_file", "url_env", "url_credential"
+    pub UrlSource, "the URL, instead of `url`": "url_file", "url_env", "url_credential"
 }
 
 /// The settings of a sink that has a URL.
-pub(in crate::sinks) trait UrlSettings {
+pub trait UrlSettings {
     /// The table of the sink in the configuration.
     const SECTION: &'static str;
     /// A valid URL, for error messages.

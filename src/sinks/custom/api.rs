@@ -4,13 +4,13 @@ use std::error::Error;
 use std::ops::Deref;
 use std::sync::OnceLock;
 
-use crate::message::record::Record;
+use jetsink_message::record::Record;
 
 /// Why a sink cannot be opened, or a write has failed. jetsink logs its text, which must have no
 /// secret and no payload.
 pub type SinkError = Box<dyn Error + Send + Sync>;
 
-/// A destination of your own, for [`main_with_sink`](crate::app::main_with_sink).
+/// A destination of your own, for [`main_with_sink`](jetsink::app::main_with_sink).
 ///
 /// It gets each message at least once, and one write at a time. It has a thread and a runtime of its
 /// own, so it may block. After a write that has failed, panicked or exceeded `delivery.write_timeout`,

@@ -18,20 +18,20 @@ mod typed_settings;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::error::chain;
+use jetsink_delivery::{BoxFuture, Guarantee, Sink, SinkProfile, Turn, WriteBatch, WriteReport};
+use jetsink_disposition::{Destination, Fault, Refusal};
+use jetsink_message::record::Record;
+use jetsink_sinks_kit::driver::{self, Call, Grouping, Writer};
 use serde_json::Value;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 pub use self::api::{Message, Sink as CustomSink, SinkError};
 use self::opener::Opener;
-pub(crate) use self::opener::register;
+pub use self::opener::register;
 pub use self::settings::CustomSettings;
 use self::thread::SinkThread;
-use super::kit::driver::{self, Call, Grouping, Writer};
-use crate::base::error::chain;
-use crate::delivery::{BoxFuture, Guarantee, Sink, SinkProfile, Turn, WriteBatch, WriteReport};
-use crate::disposition::{Destination, Fault, Refusal};
-use crate::message::record::Record;
 
 const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
 

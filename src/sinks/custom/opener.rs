@@ -16,7 +16,7 @@ use super::typed_settings::{UnfitSettings, read};
 static OPENER: OnceLock<Box<dyn Opener>> = OnceLock::new();
 
 /// Makes `open` the way to open `[sink.custom]`, unless the process has one already.
-pub(crate) fn register<Settings: DeserializeOwned + 'static, S: Sink>(
+pub fn register<Settings: DeserializeOwned + 'static, S: Sink>(
     open: impl AsyncFn(Settings) -> Result<S, SinkError> + Send + Sync + 'static,
 ) {
     OPENER.get_or_init(|| Box::new(Function(open, PhantomData)));

@@ -1,27 +1,27 @@
 //! `[sink.custom]`.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use jetsink_base::value::Checks;
+use jetsink_delivery::{BoxFuture, Sink};
+use jetsink_diagnostics::{Code, Finding};
+use jetsink_disposition::{PartialOutages, Refusal};
+use jetsink_message::envelope::SourceNames;
+use jetsink_message::record::Record;
+use jetsink_sinks_contract::deletes::DeleteHandling;
+use jetsink_sinks_contract::{
+    DeliveryNeeds, DestinationCheck, DestinationKind, FactsContext, LateWrite, OpenError, Sharing,
+    SinkAddress, SinkFacts, SinkInput, SinkSettings,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use std::collections::BTreeMap;
 
 use super::Driver;
 use super::opener::registered;
 use super::typed_settings::UnfitSettings;
-use crate::base::value::Checks;
-use crate::delivery::{BoxFuture, Sink};
-use crate::diagnostics::{Code, Finding};
-use crate::disposition::{PartialOutages, Refusal};
-use crate::message::envelope::SourceNames;
-use crate::message::record::Record;
-use crate::sinks::deletes::DeleteHandling;
-use crate::sinks::{
-    DeliveryNeeds, DestinationCheck, DestinationKind, FactsContext, LateWrite, OpenError, Sharing,
-    SinkAddress, SinkFacts, SinkInput, SinkSettings,
-};
 
 const NO_OPENER: &str = "this program has no custom sink; run the file with the program that has it \
     (docs/guides/writing-a-sink.md)";

@@ -1,11 +1,11 @@
 use std::marker::PhantomData;
 use std::sync::mpsc;
 
+use jetsink_sinks_kit::conformance::message;
 use serde::de::IgnoredAny;
 
 use super::opener::Function;
 use super::*;
-use crate::testing::conformance::message;
 
 /// What the sink of a test does with the first message of a write.
 struct Scripted<F>(F);

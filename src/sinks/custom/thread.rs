@@ -8,14 +8,14 @@ use std::error::Error;
 use std::io::{self, ErrorKind};
 use std::iter::successors;
 
+use jetsink_base::error::chain;
+use jetsink_disposition::Fault;
 use serde_json::Value;
 use tokio::sync::{OwnedMutexGuard, mpsc, oneshot};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::api::{Message, SinkError};
 use super::opener::Opener;
-use crate::base::error::chain;
-use crate::disposition::Fault;
 
 const PANICKED: &str = "the custom sink has panicked";
 

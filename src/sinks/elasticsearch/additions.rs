@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use jetsink_message::record::RecordContent;
 use serde_json::{Map, Value, json};
 
 use super::cluster::Cluster;
@@ -12,7 +13,6 @@ use super::error::RequestError;
 use super::mapping::Mapping;
 use super::settings::Search;
 use super::{ElasticsearchSettings, index_name, payload_text, plain_mapping};
-use crate::message::record::RecordContent;
 
 /// The fields of a full record that hold one short text or several.
 const KEYWORDS: [&str; 7] = [

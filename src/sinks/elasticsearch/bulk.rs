@@ -4,14 +4,14 @@ use std::collections::HashMap;
 use std::ops::Range;
 
 use bytes::Bytes;
+use jetsink_base::json;
+use jetsink_disposition::{Destination, Refusal};
+use jetsink_message::envelope::Origin;
+use jetsink_message::record::{BYTES_PER_RECORD, Record};
 
 use super::document::{self, DocumentEncoder};
 use super::settings::Deletes;
 use super::{ElasticsearchSettings, index_name, mongo_id, payload_text};
-use crate::base::json;
-use crate::disposition::{Destination, Refusal};
-use crate::message::envelope::Origin;
-use crate::message::record::{BYTES_PER_RECORD, Record};
 
 /// Estimated size of an action line and of `@timestamp`.
 const BYTES_PER_ACTION: usize = 160;

@@ -2,6 +2,11 @@
 
 use std::time::Duration;
 
+use jetsink_base::clock::{Clock as _, SystemClock};
+use jetsink_diagnostics::{Code, Detail, Finding};
+use jetsink_jetstream::preflight::DestinationHistory;
+use jetsink_message::record::RecordContent;
+use jetsink_sinks_contract::DestinationCheck;
 use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -14,11 +19,6 @@ use super::mapping::Mapping;
 use super::members::{self, Member};
 use super::settings::Search;
 use super::{ElasticsearchSettings, index_name, lookup, payload_text};
-use crate::base::clock::{Clock as _, SystemClock};
-use crate::diagnostics::{Code, Detail, Finding};
-use crate::jetstream::preflight::DestinationHistory;
-use crate::message::record::RecordContent;
-use crate::sinks::DestinationCheck;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 const NEW_DESTINATION: DestinationHistory = DestinationHistory::New;

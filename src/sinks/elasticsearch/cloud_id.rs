@@ -3,8 +3,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
-
-use crate::base::value::Url;
+use jetsink_base::value::Url;
 
 /// The URL of Elasticsearch. `None`: the text is not a Cloud ID.
 pub(super) fn url(cloud_id: &str) -> Option<Url> {

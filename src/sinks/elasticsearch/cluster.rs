@@ -6,21 +6,20 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use flate2::write::GzEncoder;
+use jetsink_disposition::Fault;
+use jetsink_sinks_web::aws_signature::AwsSigner;
+use jetsink_sinks_web::client::{Auth, Protocol, SendError, WebClient};
+use jetsink_sinks_web::transport as web;
 use reqwest::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderMap, HeaderValue};
 use reqwest::{Method, RequestBuilder, Response, Url};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tokio::time::timeout;
 
-use super::ElasticsearchSettings;
-use super::credentials;
 use super::error::{RequestError, ServerError};
 use super::nodes::Nodes;
 use super::settings::Compression;
-use crate::disposition::Fault;
-use crate::sinks::kit::aws_signature::AwsSigner;
-use crate::sinks::kit::web;
-use crate::sinks::kit::web_client::{Auth, Protocol, SendError, WebClient};
+use super::{ElasticsearchSettings, credentials};
 
 /// The timeout of each request but a bulk request, which has `delivery.write_timeout`.
 const TIMEOUT: Duration = Duration::from_secs(60);

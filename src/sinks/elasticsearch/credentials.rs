@@ -2,6 +2,11 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use jetsink_base::error::chain;
+use jetsink_base::secret::SecretSource;
+use jetsink_disposition::Fault;
+use jetsink_sinks_web::aws_signature::AwsSigner;
+use jetsink_sinks_web::client::Auth;
 use object_store::aws::AwsCredential;
 use percent_encoding::percent_decode_str;
 use reqwest::header::HeaderValue;
@@ -9,11 +14,6 @@ use reqwest::{StatusCode, Url};
 
 use super::ElasticsearchSettings;
 use super::error::RequestError;
-use crate::base::error::chain;
-use crate::base::secret::SecretSource;
-use crate::disposition::Fault;
-use crate::sinks::kit::aws_signature::AwsSigner;
-use crate::sinks::kit::web_client::Auth;
 
 /// Texts with which AWS refuses the signature itself. It has the status 403 for these and for a
 /// missing permission alike.

@@ -2,15 +2,16 @@
 
 use std::borrow::Cow;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_base::json;
+use jetsink_disposition::Refusal;
+use jetsink_message::envelope::{Body, Identity};
+use jetsink_message::expression::{Expression, Failure};
+use jetsink_message::record::time_text::TimeText;
+use jetsink_message::record::{HeaderFilter, Record, RecordContent, RecordEncoder};
+
 use super::field::Field;
 use super::{ElasticsearchSettings, mapping, mongo_id, time};
-use crate::base::clock::Timestamp;
-use crate::base::json;
-use crate::disposition::Refusal;
-use crate::message::envelope::{Body, Identity};
-use crate::message::expression::{Expression, Failure};
-use crate::message::record::time_text::TimeText;
-use crate::message::record::{HeaderFilter, Record, RecordContent, RecordEncoder};
 
 /// The field that data streams require.
 pub(super) const TIME_FIELD: &str = "@timestamp";
@@ -268,10 +269,10 @@ fn short_text(key: &str, expression: &Expression, record: &Record) -> Result<Str
 
 #[cfg(test)]
 mod tests {
+    use jetsink_message::envelope::builder::envelope;
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::testing::builders::envelope;
 
     #[test]
     fn a_document_omits_the_credentials_that_are_not_kept() {

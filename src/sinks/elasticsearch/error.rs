@@ -6,12 +6,12 @@
 use std::fmt;
 use std::time::Duration;
 
+use jetsink_diagnostics::{Detail, KnownCause};
+use jetsink_disposition::{Fault, Refusal};
+use jetsink_message::record::Template;
 use serde::Deserialize;
 
 use super::index_name;
-use crate::diagnostics::{Detail, KnownCause};
-use crate::disposition::{Fault, Refusal};
-use crate::message::record::Template;
 
 /// Types of errors that only a document causes.
 const OF_DOCUMENT: [&str; 3] = [

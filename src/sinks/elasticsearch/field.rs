@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use jetsink_base::time::{self, Unit};
+use jetsink_base::value::Checks;
+use jetsink_message::expression::Expression;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::document::TIME_FIELD;
-use crate::base::time::{self, Unit};
-use crate::base::value::Checks;
-use crate::message::expression::Expression;
 
 const DEFAULT_TYPE: &str = "keyword";
 

@@ -1,8 +1,8 @@
 //! The names of indices, from the template `index`.
 
-use crate::base::clock::Timestamp;
-use crate::disposition::{Fault, Refusal};
-use crate::message::record::{Record, Template};
+use jetsink_base::clock::Timestamp;
+use jetsink_disposition::{Fault, Refusal};
+use jetsink_message::record::{Record, Template};
 
 const MAX_BYTES: usize = 255;
 /// In a URL or a search, most of these would name other indices.

@@ -5,6 +5,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_delivery::{SinkNotice, SinkNotices};
+use jetsink_message::record::RecordContent;
 use parking_lot::Mutex;
 use reqwest::Method;
 use serde::de::IgnoredAny;
@@ -20,8 +22,6 @@ use super::mapping::Mapping;
 use super::members::{self, Member};
 use super::settings::Search;
 use super::{ElasticsearchSettings, index_name, plain_mapping};
-use crate::delivery::{SinkNotice, SinkNotices};
-use crate::message::record::RecordContent;
 
 /// After this time jetsink checks again whether an index exists, and which index an alias writes to.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(10);

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use jetsink_base::json::Members;
 use parking_lot::Mutex;
 use reqwest::Method;
 use serde::de::IgnoredAny;
@@ -14,7 +15,6 @@ use super::cluster::Cluster;
 use super::error::RequestError;
 use super::mapping::Mapping;
 use super::plain_mapping;
-use crate::base::json::Members;
 
 const LARGEST_EXACT_INTEGER: u64 = 1 << 53;
 /// The digits of that number.

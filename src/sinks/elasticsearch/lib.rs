@@ -35,19 +35,19 @@ mod writer;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-pub use settings::ElasticsearchSettings;
+use jetsink_base::clock::Timestamp;
+use jetsink_delivery::{
+    BoxFuture, Guarantee, Memory, Sink, SinkNotice, SinkProfile, Turn, WriteBatch, WriteReport,
+};
+use jetsink_disposition::Fault;
+use jetsink_message::envelope::{Identity, SourceNames};
+use jetsink_sinks_kit::driver;
 
 use self::cluster::{Cluster, Connection};
 use self::indices::Indices;
 use self::response::DivertedDocuments;
 use self::writer::BulkWriter;
-use crate::base::clock::Timestamp;
-use crate::delivery::{
-    BoxFuture, Guarantee, Memory, Sink, SinkNotice, SinkProfile, Turn, WriteBatch, WriteReport,
-};
-use crate::disposition::Fault;
-use crate::message::envelope::{Identity, SourceNames};
-use crate::sinks::kit::driver;
+pub use settings::ElasticsearchSettings;
 
 struct ElasticsearchSink {
     settings: ElasticsearchSettings,

@@ -7,6 +7,10 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
+use jetsink_base::clock::Timestamp;
+use jetsink_disposition::Fault;
+use jetsink_message::envelope::Identity;
+use jetsink_message::record::RecordContent;
 use reqwest::Method;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -16,10 +20,6 @@ use super::cluster::Cluster;
 use super::error::{RequestError, ServerError};
 use super::members::{self, Member};
 use super::{ElasticsearchSettings, document, index_name};
-use crate::base::clock::Timestamp;
-use crate::disposition::Fault;
-use crate::message::envelope::Identity;
-use crate::message::record::RecordContent;
 
 /// How far the clock of NATS can be ahead of that of the cluster.
 const CLOCK_SKEW: Duration = Duration::from_secs(600);

@@ -3,13 +3,13 @@
 use std::collections::HashSet;
 use std::hash::{BuildHasher as _, RandomState};
 
+use jetsink_message::record::RecordContent;
 use serde_json::{Map, Value};
 
 use super::cluster::Cluster;
 use super::document::TIME_FIELD;
 use super::error::RequestError;
 use super::{ElasticsearchSettings, payload_text};
-use crate::message::record::RecordContent;
 
 /// Types that take the same values and the same searches.
 const FAMILIES: [&[&str]; 2] = [

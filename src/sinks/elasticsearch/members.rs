@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use jetsink_base::clock::Timestamp;
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::cluster::Cluster;
 use super::error::RequestError;
-use crate::base::clock::Timestamp;
 
 /// What the name of each index behind a data stream begins with.
 const BACKING_PREFIX: &str = ".ds-";

@@ -1,6 +1,6 @@
 //! The field `_id` of documents from MongoDB, which the cluster refuses within a document.
 
-use crate::base::json::{self, Members};
+use jetsink_base::json::{self, Members};
 
 /// The JSON value within `{"$oid": …}`, which is how MongoDB's tools write an id. Any other value is
 /// returned as it is.

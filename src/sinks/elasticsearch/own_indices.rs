@@ -2,12 +2,12 @@
 
 use std::collections::HashMap;
 
+use jetsink_message::record::Template;
 use serde::Deserialize;
 
 use super::cluster::Cluster;
 use super::error::RequestError;
 use super::index_name;
-use crate::message::record::Template;
 
 /// The indices whose documents an audit counts.
 pub(super) struct OwnIndices<'a> {

@@ -3,7 +3,7 @@
 //! One field of the type `text` takes every payload. The types `flattened` and `flat_object` refuse
 //! an array, a number or a long string, and do not find a word within a value.
 
-use crate::base::json;
+use jetsink_base::json;
 
 pub(super) const FIELD: &str = "payload_text";
 /// The cluster refuses a field whose positions overflow, and each value takes more than 100.

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use jetsink_disposition::Refusal;
+use jetsink_message::record::{Record, RecordContent};
+use jetsink_sinks_contract::SinkInput;
 use serde::Deserialize;
 
 use super::bulk::{Bulk, Unsent};
 use super::{ElasticsearchSettings, payload_text};
-use crate::disposition::Refusal;
-use crate::message::record::{Record, RecordContent};
-use crate::sinks::SinkInput;
 
 /// What an action line says about its document.
 #[derive(Deserialize)]

@@ -1,5 +1,13 @@
 //! Lists the documents of a stream for `jetsink audit`, with the scroll API that both products have.
 
+use jetsink_base::clock::Timestamp;
+use jetsink_delivery::BoxFuture;
+use jetsink_disposition::Fault;
+use jetsink_message::envelope::Identity;
+use jetsink_message::record::{Record, RecordContent};
+use jetsink_sinks_contract::{
+    ReadBack, ReadBackError, ReadScope, RecordShape, RecordVisitor, RowKey,
+};
 use reqwest::Method;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -10,12 +18,6 @@ use super::error::RequestError;
 use super::own_indices::OwnIndices;
 use super::settings::Deletes;
 use super::{ElasticsearchSettings, document, index_name, lookup};
-use crate::base::clock::Timestamp;
-use crate::delivery::BoxFuture;
-use crate::disposition::Fault;
-use crate::message::envelope::Identity;
-use crate::message::record::{Record, RecordContent};
-use crate::sinks::{ReadBack, ReadBackError, ReadScope, RecordShape, RecordVisitor, RowKey};
 
 /// The name under which `Tabular::rows` gives the key.
 pub(super) const KEY_COLUMN: &str = "_id";

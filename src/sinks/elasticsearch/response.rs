@@ -2,16 +2,16 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use jetsink_base::log_throttle::LogThrottle;
+use jetsink_diagnostics::{Detail, KnownCause};
+use jetsink_disposition::{Fault, Refusal};
+use jetsink_message::record::Template;
+use jetsink_sinks_kit::discarded::DiscardedMessages;
 use serde::Deserialize;
 use tracing::warn;
 
 use super::error::{Blame, RequestError, ServerError};
 use super::{index_name, mapping};
-use crate::base::log_throttle::LogThrottle;
-use crate::diagnostics::{Detail, KnownCause};
-use crate::disposition::{Fault, Refusal};
-use crate::message::record::Template;
-use crate::sinks::kit::discarded::DiscardedMessages;
 
 #[derive(Deserialize)]
 struct Response<'a> {

@@ -3,6 +3,26 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use jetsink_base::secret_setting;
+use jetsink_base::value::{ByteSize, Checks, Password, Url};
+use jetsink_delivery::{BoxFuture, Order, Sink};
+use jetsink_diagnostics::Detail;
+use jetsink_disposition::{Fault, PartialOutages, Refusal};
+use jetsink_message::envelope::{SourceNames, bucket_of};
+use jetsink_message::expression::{Expression, Operand};
+use jetsink_message::record::{FieldPath, PayloadMode, Record, RecordContent, Template};
+use jetsink_sinks_contract::abilities::{Auditable, Tabular};
+use jetsink_sinks_contract::deletes::{BucketDeletes, DeleteHandling};
+use jetsink_sinks_contract::facts::names_in_use;
+use jetsink_sinks_contract::misreading::KeyValue;
+use jetsink_sinks_contract::url::{UrlSettings, UrlSource};
+use jetsink_sinks_contract::{
+    Abilities, BatchDefaults, DeliveryNeeds, DestinationCheck, DestinationKind, FactsContext,
+    LateWrite, OpenError, Outage, ReadBack, ReadBackError, RecordKey, RowValue, Sharing,
+    SinkAddress, SinkFacts, SinkInput, SinkSettings, TableRows,
+};
+use jetsink_sinks_kit::tls::TlsFiles;
+use jetsink_sinks_web::transport as web;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -10,26 +30,6 @@ use super::bulk::Bulk;
 use super::field::{self, Field};
 use super::read_back::{IndexReader, KEY_COLUMN};
 use super::{ElasticsearchSink, additions, check, cloud_id, document, index_name, payload_text};
-use crate::base::value::secret::secret_setting;
-use crate::base::value::{ByteSize, Checks, Password, Url};
-use crate::delivery::{BoxFuture, Order, Sink};
-use crate::diagnostics::Detail;
-use crate::disposition::{Fault, PartialOutages, Refusal};
-use crate::message::envelope::{SourceNames, bucket_of};
-use crate::message::expression::{Expression, Operand};
-use crate::message::record::{FieldPath, PayloadMode, Record, RecordContent, Template};
-use crate::sinks::abilities::{Auditable, Tabular};
-use crate::sinks::deletes::{BucketDeletes, DeleteHandling};
-use crate::sinks::facts::names_in_use;
-use crate::sinks::kit::tls::TlsFiles;
-use crate::sinks::kit::url::{UrlSettings, UrlSource};
-use crate::sinks::kit::web;
-use crate::sinks::misreading::KeyValue;
-use crate::sinks::{
-    Abilities, BatchDefaults, DeliveryNeeds, DestinationCheck, DestinationKind, FactsContext,
-    LateWrite, OpenError, Outage, ReadBack, ReadBackError, RecordKey, RowValue, Sharing,
-    SinkAddress, SinkFacts, SinkInput, SinkSettings, TableRows,
-};
 
 secret_setting! {
     pub(super) ApiKey, "the API key, encoded or as `id:key`": "api_key_file", "api_key_env", "api_key_credential"
@@ -88,19 +88,19 @@ pub struct ElasticsearchSettings {
     /// lower case. Required.
     /// Example: `"orders-{timestamp:%Y.%m}"`.
     #[serde(skip_serializing_if = "Template::is_empty")]
-    pub(in crate::sinks) index: Template,
+    pub(crate) index: Template,
     /// Create an index that does not exist. With `false`, its messages wait.
     pub(super) create_index: bool,
     /// A field path or expression for the `_id`: a newer message replaces the document of an older
     /// one. Not set: each message has its own document.
     /// Example: `"payload.article"`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::sinks) id: Option<Expression>,
+    pub id: Option<Expression>,
     /// With `id`: a message for which this is true is a delete. A key-value bucket needs none. See
     /// docs/guides/elasticsearch-sink.md#deletes.
     /// Example: `'payload.op == "d"'`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(in crate::sinks) delete_when: Option<Expression>,
+    pub(crate) delete_when: Option<Expression>,
     /// With `id`: what a delete does to the document of its key.
     pub(super) deletes: Deletes,
     /// A field path or expression whose value chooses the shard. With `id`, it must be the same for
@@ -222,8 +222,8 @@ impl Default for ElasticsearchSettings {
 }
 
 impl ElasticsearchSettings {
-    /// See [`SinkTable::search_advice`](crate::sinks::SinkTable::search_advice).
-    pub(in crate::sinks) fn search_advice(&self) -> Option<&'static str> {
+    /// How a new pipeline with these settings could make its documents easier to search.
+    pub(crate) fn search_advice(&self) -> Option<&'static str> {
         match (self.record, &self.id) {
             (RecordContent::Full, _) if self.fields.is_empty() => Some(
                 "Each document is a whole record. For plain documents with a field of the payload as their id, use \
@@ -265,7 +265,7 @@ impl ElasticsearchSettings {
 
     /// Without a URL, a part of the address whose digest durables store.
     /// Unlike the text for the log, it never changes.
-    pub(in crate::sinks) fn frozen_address(&self) -> String {
+    pub(crate) fn frozen_address(&self) -> String {
         let secret = self.url_keys().1.source();
         let cluster = match (self.url_of_cloud_id(), secret) {
             (Some(url), _) => url.to_string(),
@@ -292,7 +292,7 @@ impl ElasticsearchSettings {
             && !self.index.reads_body()
     }
 
-    pub(in crate::sinks) fn bucket_deletes(&self) -> BucketDeletes {
+    pub(crate) fn bucket_deletes(&self) -> BucketDeletes {
         let Some(id) = &self.id else {
             return BucketDeletes::Stored;
         };
@@ -504,8 +504,13 @@ impl SinkSettings for ElasticsearchSettings {
         decisive_settings.extend(self.id.as_ref().map(|id| format!("id = {id}")));
         SinkFacts {
             destination: format!("into index {} of {}", self.index, self.shown_cluster_url()),
-            address: SinkAddress::of_server("elasticsearch", self, self.index.to_string())
-                .or_else(vec![self.frozen_address(), self.index.to_string()]),
+            address: SinkAddress::of_server(
+                "elasticsearch",
+                self,
+                self.index.to_string(),
+                pipeline,
+            )
+            .or_else(vec![self.frozen_address(), self.index.to_string()]),
             kind: DestinationKind::Plain,
             sharing: Sharing::Shared,
             has_lasting_effects: false,

@@ -1,11 +1,11 @@
 //! `--to elasticsearch://USER@HOST/INDEX`.
 
+use jetsink_base::value::InvalidValue;
+use jetsink_base::value::address::is_loopback;
+use jetsink_sinks_contract::{Address, Destination, Forms, Shorthand};
 use url::Url;
 
 use super::settings::ElasticsearchSettings;
-use crate::base::value::InvalidValue;
-use crate::base::value::address::is_loopback;
-use crate::sinks::{Address, Destination, Forms, Shorthand};
 
 const DEFAULT_PORT: u16 = 9200;
 

@@ -1,11 +1,10 @@
 //! Converts the time of a field with `unit` or `format` to RFC 3339, which every `date` in a
 //! mapping reads unless it names another format.
 
+use jetsink_base::json;
+use jetsink_base::time::{Unit, WrittenTime};
 use jiff::Timestamp;
 use jiff::tz::Offset;
-
-use crate::base::json;
-use crate::base::time::{Unit, WrittenTime};
 
 /// The beginning of the year 1.
 const FIRST_SECOND: i64 = -62_135_596_800;
@@ -25,8 +24,9 @@ pub(super) fn parse(value: &str, unit: Option<Unit>, format: Option<&str>) -> Op
 
 #[cfg(test)]
 mod tests {
+    use jetsink_base::time::is_format;
+
     use super::*;
-    use crate::base::time::is_format;
 
     #[test]
     fn a_number_counts_in_its_unit() {

@@ -1,16 +1,16 @@
 //! Stores one batch: prepares its indices, and sends the bulk request.
 
 use futures_util::{StreamExt as _, stream};
+use jetsink_delivery::BoxFuture;
+use jetsink_disposition::{Destination, Fault, Refusal};
+use jetsink_message::record::Record;
+use jetsink_sinks_kit::driver::{Call, Grouping, Writer};
 
 use super::bulk::{Bulk, Unsent};
 use super::cluster::Cluster;
 use super::error::RequestError;
 use super::members::Member;
 use super::{ElasticsearchSink, document, lookup, response};
-use crate::delivery::BoxFuture;
-use crate::disposition::{Destination, Fault, Refusal};
-use crate::message::record::Record;
-use crate::sinks::kit::driver::{Call, Grouping, Writer};
 
 /// How many indices of a batch are prepared at once.
 const CONCURRENT_INDICES: usize = 8;

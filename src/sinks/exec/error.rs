@@ -4,12 +4,13 @@ use std::io;
 use std::process::ExitStatus;
 use std::time::Duration;
 
+use jetsink_base::error::chain;
+use jetsink_base::secret::SecretError;
+use jetsink_base::value::duration;
+use jetsink_diagnostics::{Detail, KnownCause};
+use jetsink_disposition::Fault;
+
 use super::script_flaw::ScriptFlaw;
-use crate::base::error::chain;
-use crate::base::secret::SecretError;
-use crate::base::value::duration;
-use crate::diagnostics::{Detail, KnownCause};
-use crate::disposition::Fault;
 
 /// A program without a greeting is often a script that expects one message.
 const ORDINARY_COMMAND: &str = ". To run an ordinary command for each message, write \

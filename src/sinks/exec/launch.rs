@@ -1,12 +1,13 @@
 //! The program, the arguments and the environment of one start of the plug-in or the command.
 
 use std::collections::BTreeMap;
-use std::env;
 use std::ffi::OsString;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::{env, io};
 
+use jetsink_base::input::expand_home;
+use jetsink_base::secret::{Secret, names_credential};
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 use tokio::process::{ChildStderr, ChildStdin, ChildStdout, Command};
@@ -16,8 +17,6 @@ use super::group::Group;
 use super::redaction::Redaction;
 use super::script_flaw::ScriptFlaw;
 use super::settings::ExecSettings;
-use crate::base::input::expand_home;
-use crate::base::secret::{Secret, names_credential};
 
 /// An ordinary command expects these variables of jetsink's environment.
 pub(super) const PASSED_TO_COMMANDS: [&str; 2] = ["PATH", "HOME"];

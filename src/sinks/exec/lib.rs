@@ -23,23 +23,25 @@ mod protocol;
 mod redaction;
 mod script_flaw;
 mod settings;
-pub(super) mod shell_syntax;
+mod shell_syntax;
 mod shorthand;
 mod stderr;
 mod supervisor;
 mod surroundings;
-pub(crate) mod tester;
+pub mod tester;
 
 use std::time::Duration;
 
-pub use settings::ExecSettings;
+use jetsink_delivery::{BoxFuture, Sink, SinkProfile, Turn, WriteBatch, WriteReport};
+use jetsink_disposition::{Destination, Fault, Quote, Refusal};
+use jetsink_message::record::{
+    BYTES_PER_RECORD, PayloadMode, Record, RecordContent, RecordEncoder,
+};
+use jetsink_sinks_kit::driver::{self, Call, Grouping, Writer};
 
 use self::protocol::{Failure, FailureKind, Response};
 use self::supervisor::Supervisor;
-use crate::delivery::{BoxFuture, Sink, SinkProfile, Turn, WriteBatch, WriteReport};
-use crate::disposition::{Destination, Fault, Quote, Refusal};
-use crate::message::record::{BYTES_PER_RECORD, PayloadMode, Record, RecordContent, RecordEncoder};
-use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
+pub use settings::ExecSettings;
 
 struct ExecSink {
     payload_mode: PayloadMode,

@@ -2,17 +2,18 @@
 
 use std::path::Path;
 
+use jetsink_base::error::chain;
+use jetsink_base::secret::REDACTED;
+use jetsink_base::text::shell_word;
+use jetsink_disposition::Refusal;
+use jetsink_message::record::{Record, RecordContent, RecordEncoder};
+use jetsink_sinks_contract::SinkInput;
+use jetsink_sinks_kit::masking::{hints_at_credential, is_ordinary};
+
 use super::each_message::{check_message, message_variables};
 use super::launch::{Environment, PASSED_TO_COMMANDS};
 use super::protocol;
 use super::settings::ExecSettings;
-use crate::base::error::chain;
-use crate::base::secret::REDACTED;
-use crate::base::text::shell_word;
-use crate::disposition::Refusal;
-use crate::message::record::{Record, RecordContent, RecordEncoder};
-use crate::sinks::SinkInput;
-use crate::sinks::kit::masking::{hints_at_credential, is_ordinary};
 
 pub(super) fn input(settings: &ExecSettings, record: &Record) -> Result<SinkInput, Refusal> {
     let mut input = SinkInput::default();

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use jetsink_delivery::Guarantee;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::process::{ChildStdin, ChildStdout};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -17,7 +18,6 @@ use super::protocol::{self, Response};
 use super::redaction::Redaction;
 use super::settings::ExecSettings;
 use super::stderr::{LineBudget, StderrReader};
-use crate::delivery::Guarantee;
 
 const MAX_LINE_BYTES: usize = 16 << 20;
 /// How far apart the end of a process and the end of its output may be.

@@ -3,15 +3,15 @@
 
 use std::time::Duration;
 
+use jetsink_base::json;
+use jetsink_delivery::Guarantee;
+use jetsink_diagnostics::{Detail, KnownCause};
+use jetsink_disposition::{Fault, Refusal};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::error::PluginError;
 use super::redaction::Redaction;
-use crate::base::json;
-use crate::delivery::Guarantee;
-use crate::diagnostics::{Detail, KnownCause};
-use crate::disposition::{Fault, Refusal};
 
 const VERSION: u64 = 1;
 const MAX_CODE_BYTES: usize = 40;

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::fmt;
 
-use crate::base::secret::{REDACTED, Secret, kind_of};
+use jetsink_base::secret::{REDACTED, Secret, kind_of};
 
 /// How much of a text is read. It is far more than is shown, so that the cut does not hide a
 /// secret from the search.

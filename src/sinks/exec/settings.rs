@@ -5,28 +5,27 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-use tokio::time::timeout;
-
-use super::ExecSink;
-use super::each_message::{CommandSink, check_message};
-use super::launch;
-use super::shell_syntax::{ShellSyntax, assigned_variable};
-use super::supervisor::Supervisor;
-use crate::base::value::secret::secret_setting;
-use crate::base::value::{Checks, ConfigDuration, Form, duration};
-use crate::delivery::{BoxFuture, Sink};
-use crate::disposition::{Fault, PartialOutages, Refusal};
-use crate::message::envelope::SourceNames;
-use crate::message::record::{PayloadMode, Record, RecordContent, RecordEncoder};
-use crate::sinks::deletes::DeleteHandling;
-use crate::sinks::misreading::{Corrected, Misreading};
-use crate::sinks::{
+use jetsink_base::secret_setting;
+use jetsink_base::value::{Checks, ConfigDuration, Form, duration};
+use jetsink_delivery::{BoxFuture, Sink};
+use jetsink_disposition::{Fault, PartialOutages, Refusal};
+use jetsink_message::envelope::SourceNames;
+use jetsink_message::record::{PayloadMode, Record, RecordContent, RecordEncoder};
+use jetsink_sinks_contract::deletes::DeleteHandling;
+use jetsink_sinks_contract::misreading::{Corrected, Misreading};
+use jetsink_sinks_contract::{
     Abilities, BatchDefaults, CommandFacts, DeliveryNeeds, DestinationCheck, DestinationKind,
     FactsContext, LateWrite, OpenError, Sharing, SinkAddress, SinkFacts, SinkInput, SinkSettings,
     WrittenIn,
 };
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+
+use super::each_message::{CommandSink, check_message};
+use super::shell_syntax::{ShellSyntax, assigned_variable};
+use super::supervisor::Supervisor;
+use super::{ExecSink, launch};
 
 /// How long the plug-in gets to exit after a check.
 const CHECK_GRACE: Duration = Duration::from_secs(2);
@@ -42,10 +41,10 @@ pub struct ExecSettings {
     /// The program and its arguments. No shell reads them. A program without a slash is searched
     /// in `PATH`. Required. Example: `["python3", "/etc/jetsink/dbapi.py", "orders.db"]`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(in crate::sinks) command: Vec<String>,
+    pub command: Vec<String>,
     /// Run `command` once for each message, with the payload on its standard input, instead of
     /// keeping it running as a plug-in.
-    pub(in crate::sinks) each_message: bool,
+    pub(crate) each_message: bool,
     /// Environment variables of the program. Besides these, it gets only `pass_environment` and
     /// `secret_environment`, and with `each_message` also `PATH`, `HOME` and the variables of the
     /// message. Example: `{ DB_USER = "jetsink" }`.

@@ -1,8 +1,8 @@
 //! Finds the words of a command that only a shell or a template could carry out. The program would
 //! get them as arguments, and its exit code 0 would acknowledge a message whose work is not done.
 
-use crate::message::record::has_path_in_braces;
-use crate::sinks::WrittenIn;
+use jetsink_message::record::has_path_in_braces;
+use jetsink_sinks_contract::WrittenIn;
 
 /// These programs pass their arguments to a shell, or expand the variables themselves.
 const EXPANDING_PROGRAMS: [&str; 2] = ["ssh", "envsubst"];
@@ -17,7 +17,7 @@ const INTERPRETERS: [&str; 3] = ["node", "perl", "ruby"];
 
 /// No text quotes the command, which can contain a secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::sinks) enum ShellSyntax {
+pub(crate) enum ShellSyntax {
     And,
     Background,
     Assignment,
@@ -29,7 +29,7 @@ pub(in crate::sinks) enum ShellSyntax {
 
 impl ShellSyntax {
     /// What keeps the command from working as it is meant.
-    pub(in crate::sinks) fn find(command: &[String], written_in: WrittenIn) -> Option<Self> {
+    pub(crate) fn find(command: &[String], written_in: WrittenIn) -> Option<Self> {
         let (program, arguments) = command.split_first()?;
         if assigned_variable(program).is_some() {
             return Some(Self::Assignment);
@@ -56,7 +56,7 @@ impl ShellSyntax {
     }
 
     /// What is wrong, as the end of a sentence about the command.
-    pub(in crate::sinks) fn problem(self) -> String {
+    pub(crate) fn problem(self) -> String {
         let syntax = match self {
             Self::And => "&&",
             Self::Background => "the word &",
@@ -72,7 +72,7 @@ impl ShellSyntax {
         format!("has {syntax}, which only a shell understands, and no shell reads it")
     }
 
-    pub(in crate::sinks) fn remedy(self, written_in: WrittenIn) -> String {
+    pub(crate) fn remedy(self, written_in: WrittenIn) -> String {
         let example = match self {
             Self::And => "./store.sh && ./notify.sh",
             Self::Background => "./store.sh",

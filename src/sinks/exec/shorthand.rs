@@ -1,10 +1,11 @@
 //! `--to 'exec:PROGRAM ARGUMENT…'` for a plug-in, and `--to 'command:PROGRAM ARGUMENT…'` for a
 //! command that runs once for each message.
 
+use jetsink_base::value::InvalidValue;
+use jetsink_sinks_contract::{Address, Destination, Forms, Shorthand};
+
 use super::settings::ExecSettings;
 use super::shell_syntax::doubt;
-use crate::base::value::InvalidValue;
-use crate::sinks::{Address, Destination, Forms, Shorthand};
 
 impl Shorthand for ExecSettings {
     fn forms(&self) -> Forms {

@@ -4,6 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_delivery::Guarantee;
+use jetsink_disposition::Fault;
 use tokio::sync::{MappedMutexGuard, Mutex, MutexGuard};
 use tracing::{debug, info, warn};
 
@@ -13,8 +15,6 @@ use super::process::Process;
 use super::protocol::{FailureKind, Response};
 use super::settings::ExecSettings;
 use super::stderr::LineBudget;
-use crate::delivery::Guarantee;
-use crate::disposition::Fault;
 
 /// How long a process with outdated secrets gets to exit.
 const ROTATION_GRACE: Duration = Duration::from_secs(1);

@@ -10,14 +10,14 @@ const SCRIPT_EXTENSIONS: [&str; 9] = ["jar", "js", "lua", "mjs", "php", "pl", "p
 
 impl ExecSettings {
     /// The setting `environment` as one text, which must never be shown.
-    pub(in crate::sinks) fn variables(&self) -> String {
+    pub(crate) fn variables(&self) -> String {
         let variables = self.environment.iter();
         let lines = variables.map(|(name, value)| format!("{name}={value}"));
         lines.collect::<Vec<_>>().join("\n")
     }
 
     /// The working directory, if an argument seems to name a file relative to it.
-    pub(in crate::sinks) fn directory_of_arguments(&self) -> Option<PathBuf> {
+    pub(crate) fn directory_of_arguments(&self) -> Option<PathBuf> {
         let mut arguments = self.command.iter().skip(1);
         arguments
             .any(|argument| is_relative_file(argument))

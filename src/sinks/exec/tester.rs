@@ -5,6 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use jetsink_base::value::duration;
+use jetsink_delivery::Guarantee;
+use jetsink_message::envelope::{Envelope, Identity, SourceNames};
+use jetsink_message::record::{PayloadMode, RecordContent, RecordEncoder};
+use jetsink_sinks_kit::conformance::{REDELIVERIES, Redelivery, large_message, message, messages};
 use tokio::time::timeout;
 
 use super::error::{PluginError, StartError};
@@ -12,33 +17,28 @@ use super::process::Process;
 use super::protocol::{FailureKind, Response};
 use super::settings::ExecSettings;
 use super::stderr::LineBudget;
-use crate::base::value::duration;
-use crate::delivery::Guarantee;
-use crate::message::envelope::{Envelope, Identity, SourceNames};
-use crate::message::record::{PayloadMode, RecordContent, RecordEncoder};
-use crate::sinks::kit::conformance::{REDELIVERIES, Redelivery, large_message, message, messages};
 
 /// Each case has a stream of its own, whose name begins with this.
-pub(crate) const STREAM_PREFIX: &str = "JETSINK_TEST_";
+pub const STREAM_PREFIX: &str = "JETSINK_TEST_";
 /// The default `max_payload` of a NATS server.
 const LARGE_BODY: usize = 1 << 20;
 
 /// The plug-in and the messages to test it with.
-pub(crate) struct Plan {
-    pub(crate) command: Vec<String>,
+pub struct Plan {
+    pub command: Vec<String>,
     /// Names with a value, and without one for those of this process.
-    pub(crate) variables: Vec<(String, Option<String>)>,
+    pub variables: Vec<(String, Option<String>)>,
     /// For the greeting, each response and the exit.
-    pub(crate) timeout: Duration,
+    pub timeout: Duration,
     /// A body that the plug-in stores, in place of `{"n":7}`.
-    pub(crate) payload: Option<Bytes>,
+    pub payload: Option<Bytes>,
     /// A body that the plug-in must refuse.
-    pub(crate) refused: Option<Bytes>,
+    pub refused: Option<Bytes>,
 }
 
 /// How one case has ended.
 #[derive(Debug)]
-pub(crate) enum Outcome {
+pub enum Outcome {
     Passed,
     Failed(String),
     Skipped(&'static str),
@@ -46,10 +46,10 @@ pub(crate) enum Outcome {
 
 /// What the destination must hold after the test.
 #[derive(Debug)]
-pub(crate) struct Expectation {
-    pub(crate) guarantee: Guarantee,
+pub struct Expectation {
+    pub guarantee: Guarantee,
     /// The distinct messages that the plug-in has reported as stored.
-    pub(crate) messages: usize,
+    pub messages: usize,
 }
 
 #[derive(Clone, Copy)]
@@ -111,7 +111,7 @@ impl Case {
 
 /// Runs each case with a new process, and reports it when it has ended. Returns `None` after a
 /// failure.
-pub(crate) async fn run(
+pub async fn run(
     plan: &Plan,
     mut report: impl FnMut(&str, &Outcome) + Send,
 ) -> Option<Expectation> {

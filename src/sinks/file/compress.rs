@@ -12,14 +12,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use jetsink_base::pipeline_name;
+use jetsink_sinks_kit::disk::{DirectoryHandle, FileFailure, Lock, temporary_name};
 use parking_lot::{Condvar, Mutex};
 use rustix::io::Errno;
 
 use super::compare::has_same_content;
 use super::segment::final_name;
 use super::settings::Compression;
-use crate::base::pipeline_name;
-use crate::sinks::kit::disk::{DirectoryHandle, FileFailure, Lock, temporary_name};
 
 const CHUNK_BYTES: usize = 256 << 10;
 const ZSTD_LEVEL: i32 = 3;
@@ -225,8 +225,7 @@ impl Worker {
             if directory.contains(&target)? || !self.write(&directory, &input, &temporary, &path)? {
                 return Ok(());
             }
-            #[cfg(feature = "testing")]
-            crate::base::failpoint::hit("file.before_rename");
+            jetsink_base::failpoint::hit("file.before_rename");
             // An operator is perhaps compressing or moving this segment at the moment.
             let renamed = if is_unchanged() && count_compressed() == compressed_before {
                 directory.rename_new(&temporary, &directory, &target)

@@ -3,11 +3,12 @@
 
 use std::sync::Arc;
 
+use jetsink_sinks_kit::disk::{DirectoryHandle, FileFailure};
+
 use super::compress::ClosedSegment;
 use super::dedup::{SegmentKey, index_name};
 use super::indexed::Offsets;
 use super::segment::{SegmentFiles, open_name};
-use crate::sinks::kit::disk::{DirectoryHandle, FileFailure};
 
 /// A segment whose write or sync failed. It is cut to the end of its last synced batch and never
 /// written again.

@@ -10,14 +10,14 @@ use std::collections::{BTreeMap, HashSet};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_message::envelope::Identity;
+use jetsink_sinks_kit::disk::{DirectoryHandle, FileFailure};
 use roaring::RoaringTreemap;
 use tokio::time::Instant;
 
 use super::index::Frame;
 use super::index_reader::open_index;
-use crate::base::clock::Timestamp;
-use crate::message::envelope::Identity;
-use crate::sinks::kit::disk::{DirectoryHandle, FileFailure};
 
 /// After this many new sequences jetsink compresses the bitmap again.
 const INSERTS_PER_OPTIMIZATION: u64 = 1 << 18;

@@ -8,9 +8,9 @@
 use std::io::Read as _;
 use std::os::unix::fs::FileExt as _;
 
-use crate::base::clock::Timestamp;
-use crate::message::envelope::Identity;
-use crate::sinks::kit::disk::{DirectoryHandle, FileFailure};
+use jetsink_base::clock::Timestamp;
+use jetsink_message::envelope::Identity;
+use jetsink_sinks_kit::disk::{DirectoryHandle, FileFailure};
 
 pub(super) const FORGOTTEN_FILE: &str = "forgotten";
 const MAX_BYTES: u64 = 64;

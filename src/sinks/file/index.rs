@@ -14,8 +14,8 @@
 //! complete. The close frame says that every batch was synced. So if the file of a closed segment
 //! is missing, an operator moved it away.
 
-use crate::base::clock::Timestamp;
-use crate::message::envelope::Identity;
+use jetsink_base::clock::Timestamp;
+use jetsink_message::envelope::Identity;
 
 pub(super) const MAGIC: &[u8; 8] = b"JSINDEX1";
 
@@ -285,7 +285,7 @@ mod tests {
     use proptest::prelude::{any, prop_assert, prop_assert_eq, proptest};
 
     use super::*;
-    use crate::sinks::file::index_reader::IndexReader;
+    use crate::index_reader::IndexReader;
 
     #[test]
     fn a_batch_in_order_costs_a_few_bytes_a_message() {

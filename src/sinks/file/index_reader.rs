@@ -5,8 +5,9 @@
 
 use std::io::{self, BufRead, BufReader, Read};
 
+use jetsink_sinks_kit::disk::{DirectoryHandle, FileFailure};
+
 use super::index::{Frame, Header, MAGIC, decode_frame};
-use crate::sinks::kit::disk::{DirectoryHandle, FileFailure};
 
 /// The largest frame that the reader accepts. The largest batch needs less.
 const MAX_FRAME_BYTES: u64 = 64 << 20;

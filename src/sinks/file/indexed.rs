@@ -6,10 +6,11 @@ use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 
+use jetsink_sinks_kit::disk::{DirectoryHandle, FileFailure};
+
 use super::dedup::index_name;
 use super::index::Frame;
 use super::index_reader::open_index;
-use crate::sinks::kit::disk::{DirectoryHandle, FileFailure};
 
 const CHUNK_BYTES: u64 = 256 << 10;
 

@@ -31,42 +31,40 @@ mod settings;
 mod shorthand;
 
 #[cfg(test)]
-pub(super) mod tests;
+mod tests;
 mod unindexed;
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use settings::FileSettings;
+use jetsink_base::clock::Timestamp;
+use jetsink_delivery::SinkNotices;
+use jetsink_disposition::Fault;
+use jetsink_message::envelope::{Identity, SourceNames};
+use jetsink_sinks_contract::OpenError;
+use jetsink_sinks_kit::disk::{CommitResults, DiskSink, EncodedBatch, FileFailure, Store};
 
-use super::OpenError;
-use crate::base::clock::Timestamp;
-use crate::delivery::SinkNotices;
-use crate::disposition::Fault;
-use crate::message::envelope::{Identity, SourceNames};
-use crate::sinks::kit::disk::{CommitResults, DiskSink, EncodedBatch, FileFailure, Store};
 use segments::SegmentStore;
+pub use settings::FileSettings;
 
 type FileSink = DiskSink<SegmentStore>;
 
-impl FileSink {
-    /// Takes the lock of the directory, repairs what an earlier run left, and loads the
-    /// deduplication index. Blocks: it reads every index.
-    fn open(settings: &FileSettings, source: &SourceNames) -> Result<Self, OpenError> {
-        Self::new(settings.as_directory(), source, |opened| {
-            SegmentStore::open(settings, opened)
-        })
-    }
+/// Takes the lock of the directory, repairs what an earlier run left, and loads the
+/// deduplication index. Blocks: it reads every index.
+fn open_sink(settings: &FileSettings, source: &SourceNames) -> Result<FileSink, OpenError> {
+    FileSink::new(settings.as_directory(), source, |opened| {
+        SegmentStore::open(settings, opened)
+    })
+}
 
-    /// As [`open`](Self::open), but the sink also writes messages that the indexes list.
-    fn open_for_repair(settings: &FileSettings, source: &SourceNames) -> Result<Self, OpenError> {
-        Self::new(settings.as_directory(), source, |opened| {
-            let mut store = SegmentStore::open(settings, opened)?;
-            store.dedup.forget_sequences();
-            Ok(store)
-        })
-    }
+/// As [`open_sink`], but the sink also writes messages that the indexes list.
+fn open_for_repair(settings: &FileSettings, source: &SourceNames) -> Result<FileSink, OpenError> {
+    FileSink::new(settings.as_directory(), source, |opened| {
+        let mut store = SegmentStore::open(settings, opened)?;
+        store.dedup.forget_sequences();
+        Ok(store)
+    })
 }
 
 impl Store for SegmentStore {

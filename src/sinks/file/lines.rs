@@ -6,9 +6,10 @@ use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, SeekFrom};
 use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 
+use jetsink_message::envelope::Identity;
+use jetsink_sinks_kit::format::ndjson::{self, MAX_LINE_BYTES};
+
 use super::index;
-use crate::message::envelope::Identity;
-use crate::sinks::kit::format::ndjson::{self, MAX_LINE_BYTES};
 
 /// How many records one frame covers, at most.
 const MAX_RECORDS_PER_FRAME: usize = 1_000;

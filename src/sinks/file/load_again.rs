@@ -3,15 +3,15 @@
 
 use std::path::PathBuf;
 
+use jetsink_delivery::BoxFuture;
+use jetsink_message::envelope::SourceNames;
+use jetsink_sinks_contract::{ListedData, MessageList, OpenError, ReadBackError};
+use jetsink_sinks_kit::disk::walk::{each_directory, each_file};
+use jetsink_sinks_kit::disk::{LockedDirectory, Owner};
 use tokio::task::spawn_blocking;
 
 use super::FileSettings;
 use super::forgotten::FORGOTTEN_FILE;
-use crate::delivery::BoxFuture;
-use crate::message::envelope::SourceNames;
-use crate::sinks::kit::disk::walk::{each_directory, each_file};
-use crate::sinks::kit::disk::{LockedDirectory, Owner};
-use crate::sinks::{ListedData, MessageList, OpenError, ReadBackError};
 
 impl MessageList for FileSettings {
     fn listed_data<'a>(

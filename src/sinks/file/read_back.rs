@@ -8,17 +8,17 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use jetsink_delivery::BoxFuture;
+use jetsink_message::envelope::SourceNames;
+use jetsink_message::record::RecordContent;
+use jetsink_sinks_contract::{ReadBack, ReadBackError, ReadScope, RecordVisitor};
+use jetsink_sinks_kit::disk::OutputDirectory;
+use jetsink_sinks_kit::disk::segment_names::{EXTENSIONS, OPEN, stems};
+use jetsink_sinks_kit::disk::walk::{cannot_read, each_directory, unless_gone};
+use jetsink_sinks_kit::format::{FileEncoding, ndjson};
 use tokio::task::block_in_place;
 
 use super::FileSettings;
-use crate::delivery::BoxFuture;
-use crate::message::envelope::SourceNames;
-use crate::message::record::RecordContent;
-use crate::sinks::kit::disk::OutputDirectory;
-use crate::sinks::kit::disk::segment_names::{EXTENSIONS, OPEN, stems};
-use crate::sinks::kit::disk::walk::{cannot_read, each_directory, unless_gone};
-use crate::sinks::kit::format::{FileEncoding, ndjson};
-use crate::sinks::{ReadBack, ReadBackError, ReadScope, RecordVisitor};
 
 /// The most files whose sequences are cached.
 const MAX_CACHED_FILES: usize = 100_000;

@@ -12,11 +12,12 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use jetsink_sinks_kit::disk::{DirectoryHandle, FileFailure, temporary_name};
+
 use super::compress::ClosedSegment;
 use super::lines::copy_without;
 use super::recovery::orphans::copy_to_orphans;
 use super::segment::{Segment, final_name, open_name};
-use crate::sinks::kit::disk::{DirectoryHandle, FileFailure, temporary_name};
 
 impl Segment {
     /// Whether somebody removed the data file while it had its open name.

@@ -7,6 +7,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::clock::{Clock as _, SystemClock};
+use jetsink_disposition::Fault;
+use jetsink_sinks_kit::disk::{DirectoryHandle, FileFailure, parallel_map};
 use tokio::time::Instant;
 
 use super::compress::ClosedSegment;
@@ -16,9 +19,6 @@ use super::removed::restore_if_removed;
 use super::segment::{Segment, give_final_name};
 use super::segments::SegmentStore;
 use super::settings::Compression;
-use crate::base::clock::{Clock as _, SystemClock};
-use crate::disposition::Fault;
-use crate::sinks::kit::disk::{DirectoryHandle, FileFailure, parallel_map};
 
 /// How many segments jetsink closes before it checks the deadline again.
 const SEGMENTS_PER_DEADLINE_CHECK: usize = 256;
@@ -106,8 +106,7 @@ impl SegmentStore {
         }
         let (base_dir, state_dir) = (&self.base_dir, &self.state_dir);
         parallel_map(&segments, |segment| seal(segment, base_dir, state_dir));
-        #[cfg(feature = "testing")]
-        crate::base::failpoint::hit("file.before_rename");
+        jetsink_base::failpoint::hit("file.before_rename");
         self.rename_segments(
             segments
                 .into_iter()

@@ -11,6 +11,10 @@ use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_message::envelope::Identity;
+use jetsink_message::record::RecordContent;
+use jetsink_sinks_kit::disk::{DirectoryHandle, EncodedPartition, FileFailure, FileJob};
 use rustix::io::Errno;
 use tokio::time::Instant;
 
@@ -18,10 +22,6 @@ use super::compare::begins_with;
 use super::dedup::{SegmentKey, index_name};
 use super::index::{self, Cut, Header};
 use super::indexed::Offsets;
-use crate::base::clock::Timestamp;
-use crate::message::envelope::Identity;
-use crate::message::record::RecordContent;
-use crate::sinks::kit::disk::{DirectoryHandle, EncodedPartition, FileFailure, FileJob};
 
 /// The extension of a segment with raw payloads. It is part of the stem, so that the name of an
 /// index determines the name of its data file.
@@ -295,15 +295,12 @@ struct FileLocation {
 
 impl FileLocation {
     fn write_data(&self, file: &File, data: &[u8], offset: u64) -> Result<(), FileFailure> {
-        #[cfg(feature = "testing")]
-        crate::base::failpoint::hit("file.before_write");
+        jetsink_base::failpoint::hit("file.before_write");
         self.write(file, data, offset)?;
-        #[cfg(feature = "testing")]
-        crate::base::failpoint::hit("file.between_write_and_sync");
+        jetsink_base::failpoint::hit("file.between_write_and_sync");
         file.sync_data()
             .map_err(|cause| self.failure("sync", cause))?;
-        #[cfg(feature = "testing")]
-        crate::base::failpoint::hit("file.after_data_sync");
+        jetsink_base::failpoint::hit("file.after_data_sync");
         let length = file
             .metadata()
             .map_err(|cause| self.failure("inspect", cause))?
@@ -323,8 +320,7 @@ impl FileLocation {
     fn sync_index(&self, file: &File) -> Result<(), FileFailure> {
         file.sync_data()
             .map_err(|cause| self.failure("sync", cause))?;
-        #[cfg(feature = "testing")]
-        crate::base::failpoint::hit("file.after_index_sync");
+        jetsink_base::failpoint::hit("file.after_index_sync");
         self.check_not_moved(file)
     }
 

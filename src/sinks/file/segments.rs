@@ -13,6 +13,15 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::clock::{Clock as _, SystemClock, Timestamp};
+use jetsink_delivery::{SinkNotice, SinkNotices};
+use jetsink_disposition::Fault;
+use jetsink_message::envelope::Identity;
+use jetsink_message::record::RecordContent;
+use jetsink_sinks_kit::disk::{
+    CommitResults, DirectoryHandle, EncodedBatch, EncodedPartition, FailureProbe, FileFailure,
+    FileJob, FsyncPool, Lock, LockedDirectory, stem, with_parents,
+};
 use rustix::process::{Resource, getrlimit};
 use tokio::time::Instant;
 
@@ -27,15 +36,6 @@ use super::removed::restore_if_removed;
 use super::rotation::PendingRename;
 use super::segment::{Segment, SegmentFiles, TEXT_EXTENSION, final_name, open_name};
 use super::settings::{Compression, FileSettings};
-use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::delivery::{SinkNotice, SinkNotices};
-use crate::disposition::Fault;
-use crate::message::envelope::Identity;
-use crate::message::record::RecordContent;
-use crate::sinks::kit::disk::{
-    CommitResults, DirectoryHandle, EncodedBatch, EncodedPartition, FailureProbe, FileFailure,
-    FileJob, FsyncPool, Lock, LockedDirectory, stem, with_parents,
-};
 
 /// Threads that sync in parallel when a batch goes to several segments.
 const MAX_THREADS: usize = 8;

@@ -4,27 +4,27 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_base::value::{ByteSize, Checks, ConfigDuration, is_not_set};
+use jetsink_delivery::{BoxFuture, Sink};
+use jetsink_disposition::{PartialOutages, Refusal};
+use jetsink_message::envelope::SourceNames;
+use jetsink_message::record::{PayloadMode, Record, RecordContent};
+use jetsink_sinks_contract::abilities::{Auditable, FileOutput};
+use jetsink_sinks_contract::archive::ArchiveReader;
+use jetsink_sinks_contract::deletes::DeleteHandling;
+use jetsink_sinks_contract::{
+    Abilities, DeliveryNeeds, DestinationCheck, DestinationKind, ExclusiveUse, FactsContext,
+    LateWrite, OpenError, ReadBack, ReadBackError, Sharing, SinkAddress, SinkFacts, SinkInput,
+    SinkSettings, UnrecognizedContents,
+};
+use jetsink_sinks_kit::disk::{self, Layout, OutputDirectory, Partition};
+use jetsink_sinks_kit::format::archive_of_directory;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
 
-use super::FileSink;
 use super::read_back::SegmentReader;
-use crate::base::clock::Timestamp;
-use crate::base::value::{ByteSize, Checks, ConfigDuration, is_not_set};
-use crate::delivery::{BoxFuture, Sink};
-use crate::disposition::{PartialOutages, Refusal};
-use crate::message::envelope::SourceNames;
-use crate::message::record::{PayloadMode, Record, RecordContent};
-use crate::sinks::abilities::{Auditable, FileOutput};
-use crate::sinks::archive::ArchiveReader;
-use crate::sinks::deletes::DeleteHandling;
-use crate::sinks::kit::disk::{self, Layout, OutputDirectory, Partition};
-use crate::sinks::{
-    Abilities, DeliveryNeeds, DestinationCheck, DestinationKind, ExclusiveUse, FactsContext,
-    LateWrite, OpenError, ReadBack, ReadBackError, Sharing, SinkAddress, SinkFacts, SinkInput,
-    SinkSettings, UnrecognizedContents, archive,
-};
 
 /// Each new segment needs several syncs, so smaller segments would make the sink slow.
 const MIN_SEGMENT_BYTES: u64 = 64 << 10;
@@ -50,11 +50,11 @@ pub struct FileSettings {
     /// The size at which a segment is closed.
     pub rotate_bytes: ByteSize,
     /// The age at which a segment is closed.
-    pub(crate) rotate_age: ConfigDuration,
+    pub rotate_age: ConfigDuration,
     /// The compression of closed segments.
     pub compression: Compression,
     /// How long the sink still recognizes a duplicate after the ack floor has passed the message.
-    pub(crate) dedup_horizon: ConfigDuration,
+    pub dedup_horizon: ConfigDuration,
     /// How many files the sink keeps open when `partition` is set. jetsink uses at most a quarter
     /// of the process's limit on open files.
     #[schemars(range(min = 1, max = 65_536))]
@@ -91,7 +91,7 @@ impl Default for FileSettings {
 }
 
 impl FileSettings {
-    pub(in crate::sinks) fn as_directory(&self) -> OutputDirectory {
+    pub(crate) fn as_directory(&self) -> OutputDirectory {
         OutputDirectory {
             path: self.directory.clone(),
             layout: Layout::Segments,
@@ -177,7 +177,7 @@ impl SinkSettings for FileSettings {
         source: &'a Arc<SourceNames>,
     ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
         let (settings, source) = (self.clone(), Arc::clone(source));
-        Box::pin(disk::open(move || FileSink::open(&settings, &source)))
+        Box::pin(disk::open(move || crate::open_sink(&settings, &source)))
     }
 }
 
@@ -192,14 +192,14 @@ impl Auditable for FileSettings {
     ) -> Option<BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>>> {
         let (settings, source) = (self.clone(), Arc::clone(source));
         Some(Box::pin(disk::open(move || {
-            FileSink::open_for_repair(&settings, &source)
+            crate::open_for_repair(&settings, &source)
         })))
     }
 }
 
 impl FileOutput for FileSettings {
     fn archive(&self, source: &SourceNames) -> Result<Box<dyn ArchiveReader>, ReadBackError> {
-        archive::of_directory(self.as_directory(), source)
+        archive_of_directory(self.as_directory(), source)
     }
 
     fn unrecognized_contents(

@@ -1,8 +1,9 @@
 //! Translates `--to DIRECTORY` into the settings of the file sink.
 
+use jetsink_base::value::InvalidValue;
+use jetsink_sinks_contract::{Address, Destination, Forms, Shorthand};
+
 use super::settings::FileSettings;
-use crate::base::value::InvalidValue;
-use crate::sinks::{Address, Destination, Forms, Shorthand};
 
 impl Shorthand for FileSettings {
     fn forms(&self) -> Forms {

@@ -5,16 +5,16 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_message::envelope::{Identity, SourceNames};
+use jetsink_sinks_contract::{ReadBackError, UnrecognizedContents};
+use jetsink_sinks_kit::disk::segment_names::EXTENSIONS;
+use jetsink_sinks_kit::disk::walk::{each_directory, each_file};
+use jetsink_sinks_kit::disk::{first_of_segment, stream_created_at, stream_prefix};
+use jetsink_sinks_kit::format::ndjson;
 use tokio::time::Instant;
 
 use super::FileSettings;
-use crate::base::clock::Timestamp;
-use crate::message::envelope::{Identity, SourceNames};
-use crate::sinks::kit::disk::segment_names::EXTENSIONS;
-use crate::sinks::kit::disk::walk::{each_directory, each_file};
-use crate::sinks::kit::disk::{first_of_segment, stream_created_at, stream_prefix};
-use crate::sinks::kit::format::ndjson;
-use crate::sinks::{ReadBackError, UnrecognizedContents};
 
 /// Each partition's newest segment can have the last message. No more than these are read.
 const MAX_READ_SEGMENTS: usize = 32;
@@ -24,7 +24,7 @@ const SECOND: i64 = 1_000_000_000;
 
 impl FileSettings {
     /// Looks for messages that the stream has stored `since` that time. Blocks.
-    pub(in crate::sinks) fn unindexed_segments(
+    pub(crate) fn unindexed_segments(
         &self,
         source: &SourceNames,
         since: Timestamp,

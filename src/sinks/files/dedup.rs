@@ -6,17 +6,17 @@ use std::io::BufReader;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_message::envelope::Identity;
+use jetsink_message::record::RecordContent;
+use jetsink_sinks_kit::disk::{
+    DirectoryHandle, FileFailure, Partition, message_file, stream_prefix,
+};
 use roaring::RoaringTreemap;
 use rustix::io::Errno;
 use serde::de::IgnoredAny;
 
 use super::settings::FilesSettings;
-use crate::base::clock::Timestamp;
-use crate::message::envelope::Identity;
-use crate::message::record::RecordContent;
-use crate::sinks::kit::disk::{
-    DirectoryHandle, FileFailure, Partition, message_file, stream_prefix,
-};
 
 /// Names the files of messages, and finds them again.
 #[derive(Debug)]

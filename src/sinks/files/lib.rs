@@ -12,28 +12,23 @@ mod settings;
 mod staging;
 mod store;
 
-#[cfg(test)]
-mod tests;
-
 use std::ops::RangeInclusive;
 
-pub use settings::FilesSettings;
+use jetsink_base::clock::Timestamp;
+use jetsink_message::envelope::{Identity, SourceNames};
+use jetsink_sinks_contract::OpenError;
+use jetsink_sinks_kit::disk::{CommitResults, DiskSink, EncodedBatch, FileFailure, Store};
 
-use super::OpenError;
-use crate::base::clock::Timestamp;
-use crate::message::envelope::{Identity, SourceNames};
-use crate::sinks::kit::disk::{CommitResults, DiskSink, EncodedBatch, FileFailure, Store};
+pub use settings::FilesSettings;
 use store::FilesStore;
 
-pub(super) type FilesSink = DiskSink<FilesStore>;
+pub type FilesSink = DiskSink<FilesStore>;
 
-impl FilesSink {
-    /// Takes the lock of the directory and removes unfinished files. Blocks.
-    pub(super) fn open(settings: &FilesSettings, source: &SourceNames) -> Result<Self, OpenError> {
-        Self::new(settings.as_directory(), source, |opened| {
-            FilesStore::open(settings, opened)
-        })
-    }
+/// Takes the lock of the directory and removes unfinished files. Blocks.
+pub fn open_sink(settings: &FilesSettings, source: &SourceNames) -> Result<FilesSink, OpenError> {
+    FilesSink::new(settings.as_directory(), source, |opened| {
+        FilesStore::open(settings, opened)
+    })
 }
 
 impl Store for FilesStore {

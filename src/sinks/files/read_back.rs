@@ -5,18 +5,17 @@ use std::io::{self, BufReader};
 use std::path::Path;
 use std::sync::Arc;
 
+use jetsink_delivery::BoxFuture;
+use jetsink_message::envelope::SourceNames;
+use jetsink_message::record::RecordContent;
+use jetsink_sinks_contract::{ReadBack, ReadBackError, ReadScope, RecordVisitor};
+use jetsink_sinks_kit::disk::walk::{cannot_read, each_directory, each_file, unless_gone};
+use jetsink_sinks_kit::disk::{OutputDirectory, stream_prefix};
 use serde::de::IgnoredAny;
 use tokio::task::block_in_place;
 
 use super::FilesSettings;
 use super::dedup::identity_in_name;
-use crate::delivery::BoxFuture;
-use crate::message::envelope::SourceNames;
-use crate::message::record::RecordContent;
-use crate::sinks::kit::disk::OutputDirectory;
-use crate::sinks::kit::disk::stream_prefix;
-use crate::sinks::kit::disk::walk::{cannot_read, each_directory, each_file, unless_gone};
-use crate::sinks::{ReadBack, ReadBackError, ReadScope, RecordVisitor};
 
 /// Reads a directory with one file for every message.
 #[derive(Debug)]

@@ -3,25 +3,25 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use jetsink_base::value::{Checks, is_not_set};
+use jetsink_delivery::{BoxFuture, Sink};
+use jetsink_disposition::{PartialOutages, Refusal};
+use jetsink_message::envelope::SourceNames;
+use jetsink_message::record::{PayloadMode, Record, RecordContent};
+use jetsink_sinks_contract::abilities::{Auditable, FileOutput};
+use jetsink_sinks_contract::archive::ArchiveReader;
+use jetsink_sinks_contract::deletes::DeleteHandling;
+use jetsink_sinks_contract::{
+    Abilities, DeliveryNeeds, DestinationCheck, DestinationKind, ExclusiveUse, FactsContext,
+    LateWrite, OpenError, ReadBack, ReadBackError, Sharing, SinkAddress, SinkFacts, SinkInput,
+    SinkSettings,
+};
+use jetsink_sinks_kit::disk::{self, Layout, OutputDirectory, Partition};
+use jetsink_sinks_kit::format::archive_of_directory;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::FilesSink;
 use super::read_back::FilesReader;
-use crate::base::value::{Checks, is_not_set};
-use crate::delivery::{BoxFuture, Sink};
-use crate::disposition::{PartialOutages, Refusal};
-use crate::message::envelope::SourceNames;
-use crate::message::record::{PayloadMode, Record, RecordContent};
-use crate::sinks::abilities::{Auditable, FileOutput};
-use crate::sinks::archive::ArchiveReader;
-use crate::sinks::deletes::DeleteHandling;
-use crate::sinks::kit::disk::{self, Layout, OutputDirectory, Partition};
-use crate::sinks::{
-    Abilities, DeliveryNeeds, DestinationCheck, DestinationKind, ExclusiveUse, FactsContext,
-    LateWrite, OpenError, ReadBack, ReadBackError, Sharing, SinkAddress, SinkFacts, SinkInput,
-    SinkSettings, archive,
-};
 
 /// Writes one file for each message. See docs/guides/file-sink.md.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -43,7 +43,7 @@ pub struct FilesSettings {
 }
 
 impl FilesSettings {
-    pub(in crate::sinks) fn as_directory(&self) -> OutputDirectory {
+    pub(crate) fn as_directory(&self) -> OutputDirectory {
         OutputDirectory {
             path: self.directory.clone(),
             layout: Layout::OneFilePerMessage,
@@ -115,7 +115,7 @@ impl SinkSettings for FilesSettings {
         source: &'a Arc<SourceNames>,
     ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
         let (settings, source) = (self.clone(), Arc::clone(source));
-        Box::pin(disk::open(move || FilesSink::open(&settings, &source)))
+        Box::pin(disk::open(move || crate::open_sink(&settings, &source)))
     }
 }
 
@@ -127,6 +127,6 @@ impl Auditable for FilesSettings {
 
 impl FileOutput for FilesSettings {
     fn archive(&self, source: &SourceNames) -> Result<Box<dyn ArchiveReader>, ReadBackError> {
-        archive::of_directory(self.as_directory(), source)
+        archive_of_directory(self.as_directory(), source)
     }
 }

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
 
-use crate::sinks::kit::disk::{DirectoryHandle, FileFailure, temporary_name};
+use jetsink_sinks_kit::disk::{DirectoryHandle, FileFailure, temporary_name};
 
 /// One file to write.
 #[derive(Clone, Debug)]
@@ -36,8 +36,7 @@ pub(super) struct Staging {
 
 impl Staging {
     pub(super) fn write(&self, pending: &PendingFile) -> Result<StagedFile, FileFailure> {
-        #[cfg(feature = "testing")]
-        crate::base::failpoint::hit("file.before_write");
+        jetsink_base::failpoint::hit("file.before_write");
         let Some(file) = self.directory.create_unnamed(&pending.name)? else {
             self.write_temporary(pending)?;
             return Ok(StagedFile::Temporary);
@@ -81,12 +80,10 @@ impl Staging {
         let bytes = self.data.get(pending.content.clone()).unwrap_or_default();
         file.write_all_at(bytes, 0)
             .map_err(|cause| FileFailure::new("write", &path, cause))?;
-        #[cfg(feature = "testing")]
-        crate::base::failpoint::hit("file.between_write_and_sync");
+        jetsink_base::failpoint::hit("file.between_write_and_sync");
         file.sync_data()
             .map_err(|cause| FileFailure::new("sync", &path, cause))?;
-        #[cfg(feature = "testing")]
-        crate::base::failpoint::hit("file.after_data_sync");
+        jetsink_base::failpoint::hit("file.after_data_sync");
         Ok(())
     }
 }

@@ -8,13 +8,14 @@ use std::fs::File;
 use std::os::unix::fs::FileExt as _;
 use std::sync::{Arc, mpsc};
 
-use super::dedup::{DedupIndex, if_readable};
-use super::settings::FilesSettings;
-use super::staging::{PendingFile, StagedFile, Staging};
-use crate::sinks::kit::disk::{
+use jetsink_sinks_kit::disk::{
     CommitResults, DirectoryHandle, EncodedBatch, EncodedPartition, FailureProbe, FileFailure,
     FileJob, FsyncPool, Lock, LockedDirectory, Partition, parallel_map,
 };
+
+use super::dedup::{DedupIndex, if_readable};
+use super::settings::FilesSettings;
+use super::staging::{PendingFile, StagedFile, Staging};
 
 /// Threads that write and sync files in parallel.
 const THREADS: usize = 8;
@@ -23,7 +24,7 @@ const FILES_PER_GROUP: usize = 128;
 
 /// The only writer of the sink's directory.
 #[derive(Debug)]
-pub(in crate::sinks) struct FilesStore {
+pub struct FilesStore {
     /// Names the file of each message, and tracks the files whose names are not synced.
     pub(super) dedup: DedupIndex,
     /// The setting that assigns messages to subdirectories.
@@ -214,8 +215,7 @@ impl FilesStore {
         staged: Vec<StagedFile>,
         staging: &Staging,
     ) -> Result<(), FileFailure> {
-        #[cfg(feature = "testing")]
-        crate::base::failpoint::hit("file.before_rename");
+        jetsink_base::failpoint::hit("file.before_rename");
         let directory = &staging.directory;
         let moved = files
             .iter()

@@ -1,11 +1,11 @@
 //! Finds an error in the body of a response whose status says success.
 
+use jetsink_base::value::Checks;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::error::Meaning;
-use crate::base::value::Checks;
 
 /// `[sink.http.response]`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

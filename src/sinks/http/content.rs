@@ -1,10 +1,9 @@
 //! The headers that say what a single payload is.
 
+use jetsink_message::envelope::Envelope;
+use jetsink_message::record::{BrokerRecord, PLAIN_TEXT, Record, RecordContent};
 use reqwest::header::HeaderValue;
 use serde::de::IgnoredAny;
-
-use crate::message::envelope::Envelope;
-use crate::message::record::{BrokerRecord, PLAIN_TEXT, Record, RecordContent};
 
 pub(super) const JSON: HeaderValue = HeaderValue::from_static("application/json");
 pub(super) const TEXT: HeaderValue = HeaderValue::from_static(PLAIN_TEXT);

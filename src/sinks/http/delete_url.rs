@@ -3,15 +3,16 @@
 //! It is always on the server of `url`. So the login, the TLS files, the health check and the
 //! durable's record of the destination all hold for it too.
 
+use jetsink_base::error::chain;
+use jetsink_base::secret::SecretError;
+use jetsink_base::secret_setting;
+use jetsink_base::value::{Checks, Url};
+use jetsink_message::record::Template;
+use jetsink_sinks_contract::deletes::CollectionDelete;
+use jetsink_sinks_contract::url::UrlSettings as _;
+
 use super::settings::{Batching, HttpSettings};
 use super::url::{UrlError, UrlPattern};
-use crate::base::error::chain;
-use crate::base::secret::SecretError;
-use crate::base::value::secret::secret_setting;
-use crate::base::value::{Checks, Url};
-use crate::message::record::Template;
-use crate::sinks::deletes::CollectionDelete;
-use crate::sinks::kit::url::UrlSettings as _;
 
 const EXAMPLE: &str =
     "\"{payload.id}\", which is added to sink.http.url, or \"/documents/{payload.id}\"";

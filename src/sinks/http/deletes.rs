@@ -1,11 +1,12 @@
 //! Which messages become DELETE requests.
 
+use jetsink_disposition::Refusal;
+use jetsink_message::expression::Expression;
+use jetsink_message::record::{FieldPath, Record};
+use jetsink_sinks_contract::deletes::BucketDeletes;
+
 use super::settings::{Batching, HttpSettings, Method};
 use super::url::UrlTemplate;
-use crate::disposition::Refusal;
-use crate::message::expression::Expression;
-use crate::message::record::{FieldPath, Record};
-use crate::sinks::deletes::BucketDeletes;
 
 impl HttpSettings {
     /// `delete_when`, unless it only turns DELETEs off.
@@ -15,7 +16,7 @@ impl HttpSettings {
     }
 
     /// Whether a key-value bucket goes out with PUT or PATCH. With POST, its deletes would be lost.
-    pub(in crate::sinks) fn overwrites_keys_of_bucket(&self) -> bool {
+    pub(crate) fn overwrites_keys_of_bucket(&self) -> bool {
         self.is_of_bucket && self.method != Method::Post
     }
 
@@ -32,7 +33,7 @@ impl HttpSettings {
     }
 
     /// A sink whose URL is in an unreadable secret cannot open, and so deletes nothing.
-    pub(in crate::sinks) fn bucket_deletes(&self) -> BucketDeletes {
+    pub(crate) fn bucket_deletes(&self) -> BucketDeletes {
         let url = self.url_template();
         url.map_or(BucketDeletes::Stored, |url| self.bucket_deletes_at(&url))
     }
@@ -59,7 +60,7 @@ impl HttpSettings {
     }
 
     /// The values that choose the URL and the method of a message.
-    pub(in crate::sinks) fn addressing_paths(&self) -> Vec<FieldPath> {
+    pub(crate) fn addressing_paths(&self) -> Vec<FieldPath> {
         let of_method = self.delete_when.iter().flat_map(Expression::paths);
         let mut paths = Vec::from_iter(of_method.cloned());
         if let Ok(url) = self.url_template() {

@@ -3,11 +3,10 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use jetsink_base::secret::REDACTED;
 use percent_encoding::percent_decode_str;
 use reqwest::Url;
 use reqwest::header::HeaderValue;
-
-use crate::base::secret::REDACTED;
 
 /// A path segment or query value of this length may be a token. Shorter ones are common words and numbers, which also occur in
 /// useful explanations.

@@ -2,6 +2,10 @@
 
 use std::time::Duration;
 
+use jetsink_diagnostics::{Detail, KnownCause};
+use jetsink_disposition::{Fault, Quote, Refusal};
+use jetsink_sinks_kit::driver::Call;
+use jetsink_sinks_web::transport as web;
 use reqwest::header::{HeaderValue, LOCATION};
 use reqwest::{Response, StatusCode, Url};
 use schemars::JsonSchema;
@@ -11,10 +15,6 @@ use tokio::time::timeout;
 use super::body_rule::BodyErrors;
 use super::echo::{without_secrets_of, without_values};
 use super::settings::HttpSettings;
-use crate::diagnostics::{Detail, KnownCause};
-use crate::disposition::{Fault, Quote, Refusal};
-use crate::sinks::kit::driver::Call;
-use crate::sinks::kit::web;
 
 /// How long jetsink reads the body after a success, only to keep the connection. Some endpoints leave the body open.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(250);
@@ -30,7 +30,7 @@ const MAX_LOCATION_CHARS: usize = 200;
 /// What a status means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-pub enum Meaning {
+pub(crate) enum Meaning {
     /// The endpoint has the message.
     Stored,
     /// The endpoint will never take this message: jetsink publishes a dead letter.

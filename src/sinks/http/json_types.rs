@@ -2,14 +2,14 @@
 
 use std::collections::HashSet;
 
+use jetsink_disposition::Fault;
+use jetsink_sinks_web::client::{Auth, Exchange, WebClient};
 use parking_lot::Mutex;
 use reqwest::StatusCode;
 use reqwest::header::{CONTENT_TYPE, HeaderValue};
 
 use super::content::JSON;
 use super::request::Request;
-use crate::disposition::Fault;
-use crate::sinks::kit::web_client::{Auth, Exchange, WebClient};
 
 /// Publishers choose the types. A further type costs two requests for each message.
 const MAX_TYPES: usize = 256;

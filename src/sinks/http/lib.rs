@@ -1,6 +1,8 @@
 //! The http sink: sends messages to an endpoint (docs/guides/http-sink.md).
 //!
 //! A message counts as stored when the endpoint responds to its request with a 2xx status.
+//!
+//! Start at `settings.rs`; `request.rs` builds a request, and `error.rs` says what its failure means.
 
 mod body_rule;
 mod content;
@@ -22,26 +24,26 @@ mod url;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::secret::names_credential;
+use jetsink_delivery::{
+    BoxFuture, Guarantee, NewerWrites, Sink, SinkProfile, Turn, WriteBatch, WriteReport,
+};
+use jetsink_disposition::{Destination, Fault, Refusal};
+use jetsink_message::record::Record;
+use jetsink_sinks_contract::deletes::BucketDeletes;
+use jetsink_sinks_kit::driver::{self, Call, Grouping, Writer};
+use jetsink_sinks_web::client::{Auth, Exchange, Protocol, WebClient};
+use jetsink_sinks_web::oauth::AccessTokenCache;
 use reqwest::header::{HeaderName, HeaderValue};
 use reqwest::{Method, StatusCode};
-
-pub use settings::{Batching, HttpSettings};
 
 use self::error::Classifier;
 use self::json_types::JsonTypes;
 use self::request::{Draft, Request, destination, destination_name};
 use self::secrets::Secrets;
 use self::url::UrlTemplate;
-use crate::base::secret::names_credential;
-use crate::delivery::{
-    BoxFuture, Guarantee, NewerWrites, Sink, SinkProfile, Turn, WriteBatch, WriteReport,
-};
-use crate::disposition::{Destination, Fault, Refusal};
-use crate::message::record::Record;
-use crate::sinks::deletes::BucketDeletes;
-use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
-use crate::sinks::kit::oauth::AccessTokenCache;
-use crate::sinks::kit::web_client::{Auth, Exchange, Protocol, WebClient};
+pub(crate) use settings::Batching;
+pub use settings::HttpSettings;
 
 /// Clones share their state, so a request can outlive its write.
 #[derive(Clone)]

@@ -1,15 +1,15 @@
 //! Encodes a body for the `Content-Type` of its request, so that each inserted value stays one value.
 
+use jetsink_base::json;
+use jetsink_disposition::Refusal;
+use jetsink_message::expression::BodyExpression;
+use jetsink_message::record::{Record, RecordContent};
 use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
 use url::form_urlencoded::{Serializer, byte_serialize};
 
 use super::content::{is_kind_of_json, name_of};
 use super::request::body_or_refusal;
 use super::settings::{Batching, HttpSettings};
-use crate::base::json;
-use crate::disposition::Refusal;
-use crate::message::expression::BodyExpression;
-use crate::message::record::{Record, RecordContent};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Syntax {

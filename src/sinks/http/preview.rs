@@ -3,6 +3,11 @@
 use std::io::Read as _;
 
 use flate2::read::GzDecoder;
+use jetsink_base::secret::{REDACTED, names_credential, written_credentials};
+use jetsink_disposition::{Fault, Refusal};
+use jetsink_message::record::{Record, Template};
+use jetsink_sinks_contract::SinkInput;
+use jetsink_sinks_kit::masking::{hints_at_credential, is_ordinary};
 use percent_encoding::percent_decode_str;
 use reqwest::header::{AUTHORIZATION, CONTENT_ENCODING, HeaderName, HeaderValue};
 use reqwest::{Method, Url};
@@ -13,11 +18,6 @@ use super::request::{Draft, Request};
 use super::secrets::Secrets;
 use super::settings::{Batching, HttpSettings};
 use super::url::UrlTemplate;
-use crate::base::secret::{REDACTED, names_credential, written_credentials};
-use crate::disposition::{Fault, Refusal};
-use crate::message::record::{Record, Template};
-use crate::sinks::SinkInput;
-use crate::sinks::kit::masking::{hints_at_credential, is_ordinary};
 
 /// What [`Template::example`] has for a value of the message.
 const VALUE: &str = "x";
@@ -237,9 +237,10 @@ fn is_example_of(example: &[Piece<'_>], sent: &[Piece<'_>]) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_message::envelope::Envelope;
+    use jetsink_sinks_kit::conformance::message;
+
     use super::*;
-    use crate::message::envelope::Envelope;
-    use crate::testing::conformance::message;
 
     fn shown(template: &str, is_secret: bool) -> String {
         let record = Record::new(Envelope {

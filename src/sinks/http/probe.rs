@@ -3,6 +3,12 @@
 
 use std::time::Duration;
 
+use jetsink_base::text::on_one_line;
+use jetsink_diagnostics::{Code, Finding};
+use jetsink_disposition::{Fault, Quote};
+use jetsink_sinks_contract::DestinationCheck;
+use jetsink_sinks_web::client::{Exchange, SendError};
+use jetsink_sinks_web::transport as web;
 use reqwest::header::HeaderMap;
 use reqwest::{Method, Response, StatusCode};
 
@@ -10,12 +16,6 @@ use super::echo::{without_secrets_of, without_values};
 use super::error::{redirect, tls_mistake};
 use super::secrets::Secrets;
 use super::{HttpSink, Sender};
-use crate::base::text::on_one_line;
-use crate::diagnostics::{Code, Finding};
-use crate::disposition::{Fault, Quote};
-use crate::sinks::DestinationCheck;
-use crate::sinks::kit::web;
-use crate::sinks::kit::web_client::{Exchange, SendError};
 
 /// Longer than it can take to connect.
 const TIMEOUT: Duration = web::CONNECT_TIMEOUT.saturating_add(Duration::from_secs(1));

@@ -7,6 +7,13 @@ use std::io::Write as _;
 
 use bytes::Bytes;
 use flate2::write::GzEncoder;
+use jetsink_base::clock::{Clock as _, SystemClock, Timestamp};
+use jetsink_base::json;
+use jetsink_disposition::{Destination, Fault, Refusal};
+use jetsink_message::envelope::{EDITED_HEADER, Envelope, RequestKey, TRACEPARENT, TraceParent};
+use jetsink_message::expression::{BodyExpression, Failure};
+use jetsink_message::record::{FillError, Record, RecordContent, RecordEncoder, Template};
+use jetsink_sinks_web::client::WebClient;
 use reqwest::header::{
     AUTHORIZATION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderName,
     HeaderValue,
@@ -19,13 +26,6 @@ use super::media_type;
 use super::secrets::Secrets;
 use super::settings::{self, Batching, Compression, HttpSettings};
 use super::url::UrlTemplate;
-use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::base::json;
-use crate::disposition::{Destination, Fault, Refusal};
-use crate::message::envelope::{EDITED_HEADER, Envelope, RequestKey, TRACEPARENT, TraceParent};
-use crate::message::expression::{BodyExpression, Failure};
-use crate::message::record::{FillError, Record, RecordContent, RecordEncoder, Template};
-use crate::sinks::kit::web_client::WebClient;
 
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 /// A larger body is compressed on another thread, so that it does not delay other tasks.
@@ -436,8 +436,9 @@ async fn compress(body: Vec<u8>) -> Result<Vec<u8>, Fault> {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_sinks_kit::conformance::{message, messages};
+
     use super::*;
-    use crate::testing::conformance::{message, messages};
 
     async fn request(lines: &str, messages: &[Envelope]) -> Result<Request, Refusal> {
         let settings = toml::from_str(lines).unwrap();

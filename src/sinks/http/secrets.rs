@@ -1,16 +1,15 @@
 //! The secret headers and the signing keys of the requests. jetsink reads them for each batch, so new ones need no restart.
 
-use base64::Engine as _;
-use base64::alphabet;
 use base64::engine::general_purpose::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use base64::{Engine as _, alphabet};
 use hmac::{Hmac, Mac as _};
+use jetsink_base::error::chain;
+use jetsink_base::secret::{SecretError, SecretSource};
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 use sha2::Sha256;
 
 use super::settings::HttpSettings;
-use crate::base::error::chain;
-use crate::base::secret::{SecretError, SecretSource};
 
 const WITH_OR_WITHOUT_PADDING: GeneralPurpose = GeneralPurpose::new(
     &alphabet::STANDARD,

@@ -3,6 +3,25 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use jetsink_base::value::{Checks, JsonObject, Url};
+use jetsink_base::{json, secret_setting};
+use jetsink_delivery::{BacklogStrategy, BoxFuture, Order, Sink};
+use jetsink_disposition::{Fault, PartialOutages, Refusal};
+use jetsink_message::envelope::{SourceNames, bucket_of};
+use jetsink_message::expression::{BodyExpression, Expression};
+use jetsink_message::record::{PayloadMode, Record, RecordContent, Template, has_path_in_braces};
+use jetsink_sinks_contract::abilities::Overwriting;
+use jetsink_sinks_contract::deletes::{BucketDeletes, DeleteHandling};
+use jetsink_sinks_contract::facts::names_in_use;
+use jetsink_sinks_contract::last_write::TemplateTargets;
+use jetsink_sinks_contract::misreading::{Corrected, KeyValue, Misreading};
+use jetsink_sinks_contract::url::{UrlSettings, UrlSource};
+use jetsink_sinks_contract::{
+    Abilities, BatchDefaults, DeliveryNeeds, DestinationCheck, DestinationKind, FactsContext,
+    LastWriteWins, LateWrite, OpenError, Sharing, SinkAddress, SinkFacts, SinkInput, SinkSettings,
+};
+use jetsink_sinks_kit::tls::TlsFiles;
+use jetsink_sinks_web::oauth::OAuth2Settings;
 use reqwest::header::HeaderName;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -14,26 +33,6 @@ use super::error::Meaning;
 use super::request::{Draft, destination};
 use super::signature::SignatureSettings;
 use super::url::{UrlPattern, UrlTemplate};
-use crate::base::json;
-use crate::base::value::secret::secret_setting;
-use crate::base::value::{Checks, JsonObject, Url};
-use crate::delivery::{BacklogStrategy, BoxFuture, Order, Sink};
-use crate::disposition::{Fault, PartialOutages, Refusal};
-use crate::message::envelope::{SourceNames, bucket_of};
-use crate::message::expression::{BodyExpression, Expression};
-use crate::message::record::{PayloadMode, Record, RecordContent, Template, has_path_in_braces};
-use crate::sinks::abilities::Overwriting;
-use crate::sinks::deletes::{BucketDeletes, DeleteHandling};
-use crate::sinks::facts::names_in_use;
-use crate::sinks::kit::oauth::OAuth2Settings;
-use crate::sinks::kit::tls::TlsFiles;
-use crate::sinks::kit::url::{UrlSettings, UrlSource};
-use crate::sinks::last_write::TemplateTargets;
-use crate::sinks::misreading::{Corrected, KeyValue, Misreading};
-use crate::sinks::{
-    Abilities, BatchDefaults, DeliveryNeeds, DestinationCheck, DestinationKind, FactsContext,
-    LastWriteWins, LateWrite, OpenError, Sharing, SinkAddress, SinkFacts, SinkInput, SinkSettings,
-};
 
 /// Sends messages to an HTTP endpoint. See docs/guides/http-sink.md.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -43,16 +42,16 @@ pub struct HttpSettings {
     /// `https://example.com/orders/{payload.id}`. Required, unless `url_file`, `url_env` or
     /// `url_credential` is set. Example: `"https://example.com/hook"`.
     #[serde(skip_serializing_if = "Url::is_not_set")]
-    pub url: Url,
+    pub(crate) url: Url,
     #[serde(flatten)]
     pub(super) url_source: UrlSource,
     /// The request method. PUT and PATCH keep the order of each URL, unless you write
     /// `delivery.order = "any"`.
-    pub method: Method,
+    pub(crate) method: Method,
     /// If this condition is true, the request is a DELETE without a body. Each URL then keeps its
     /// order. A key-value bucket needs none beside PUT or PATCH; `"false"` turns its DELETEs off.
     /// Example: `'payload.op == "remove"'`.
-    pub(in crate::sinks) delete_when: Option<Expression>,
+    pub(crate) delete_when: Option<Expression>,
     /// Where deletes go, if not to `url`: a template for a path on the same server, or for its whole
     /// URL. One that begins with a placeholder is added to the path of `url`. Writes need its values
     /// too, since they keep their order by this URL. Not set: deletes go to `url`. Example:
@@ -64,19 +63,19 @@ pub struct HttpSettings {
     /// placeholders such as `{payload.room}`. The result is sent as JSON. A `Content-Type` in `headers`
     /// makes it a form, XML or plain text, and `record = "raw"` makes it plain text. The URL and the
     /// headers still read the whole payload. Example: `'{"text": "Hot in {payload.room}"}'`.
-    pub(in crate::sinks) body: Option<BodyExpression>,
+    pub body: Option<BodyExpression>,
     /// What one request contains: one message (`none`), or a batch as `lines` (also called
     /// `ndjson`) or as a `json_array`. The messages of a batch have the same URL and headers.
-    pub batch: Batching,
+    pub(crate) batch: Batching,
     /// With `json_array`: the JSON around the array, in which `{batch}` stands for the array.
     /// Example: `'{"items": {batch}}'`.
     #[schemars(with = "Option<JsonObject>")]
     pub(super) wrapper: Option<String>,
     /// What is written for a message: the `full` record with subject, headers and payload, only the
     /// `payload`, or its `raw` bytes, as for lines of text. See docs/reference/formats.md#records.
-    pub record: RecordContent,
+    pub(crate) record: RecordContent,
     /// How a full record holds the payload. See docs/reference/formats.md#payloads.
-    pub payload_mode: PayloadMode,
+    pub(crate) payload_mode: PayloadMode,
     /// Request headers. A header is omitted if the message lacks its value.
     /// Example: `{ X-Subject = "{subject}" }`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -96,20 +95,20 @@ pub struct HttpSettings {
     /// The maximum number of requests in flight. With `delivery.order = "stream"` or `"subject"` it
     /// is one per batch.
     #[schemars(range(min = 1, max = 1000))]
-    pub concurrency: usize,
+    pub(crate) concurrency: usize,
     /// Overrides what a response status means. Example: `{ 409 = "stored" }`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub statuses: BTreeMap<String, Meaning>,
+    pub(crate) statuses: BTreeMap<String, Meaning>,
     /// For an endpoint that reports errors in the JSON body of a 2xx response.
     pub(super) response: BodyRule,
     /// A proxy. Not set: jetsink connects directly and ignores the proxy variables of the
     /// environment. Example: `"http://proxy.example:3128"`.
-    pub proxy: Option<Url>,
+    pub(crate) proxy: Option<Url>,
     #[serde(flatten)]
     pub(super) tls: TlsFiles,
     /// Whether the source is a key-value bucket.
     #[serde(skip)]
-    pub(in crate::sinks) is_of_bucket: bool,
+    pub(crate) is_of_bucket: bool,
 }
 
 secret_setting! {
@@ -124,7 +123,7 @@ secret_setting! {
 
 /// The method of a request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub enum Method {
+pub(crate) enum Method {
     /// POST.
     #[default]
     #[serde(rename = "POST")]
@@ -140,7 +139,7 @@ pub enum Method {
 /// What one request contains.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-pub enum Batching {
+pub(crate) enum Batching {
     /// One message.
     #[default]
     None,
@@ -196,7 +195,7 @@ impl Default for HttpSettings {
 
 impl HttpSettings {
     /// Whether each message replaces or changes the resource at one fixed URL.
-    pub(in crate::sinks) fn updates_fixed_url(&self) -> bool {
+    pub(crate) fn updates_fixed_url(&self) -> bool {
         self.method != Method::Post
             && self.batch == Batching::None
             && self
@@ -276,7 +275,7 @@ impl HttpSettings {
     }
 
     /// Why braces around a field would stay in the URL, and the remedy.
-    pub(in crate::sinks) fn literal_field_in_url(&self) -> Option<(String, String)> {
+    pub(crate) fn literal_field_in_url(&self) -> Option<(String, String)> {
         let error = UrlPattern::mistaken_for_text(self.current_url().ok()?.expose())?;
         Some((error.to_string(), error.remedy()))
     }
@@ -355,11 +354,11 @@ impl SinkSettings for HttpSettings {
         }
     }
 
-    fn facts(&self, _pipeline: &FactsContext<'_>) -> SinkFacts {
+    fn facts(&self, pipeline: &FactsContext<'_>) -> SinkFacts {
         let of_bucket = self.bucket_deletes();
         SinkFacts {
             destination: format!("to {}", self.shown_url()),
-            address: SinkAddress::of_endpoint("http", self),
+            address: SinkAddress::of_endpoint("http", self, pipeline),
             kind: DestinationKind::Plain,
             sharing: Sharing::Shared,
             has_lasting_effects: true,

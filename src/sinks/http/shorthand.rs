@@ -1,11 +1,11 @@
 //! `--to https://HOST/PATH`.
 
+use jetsink_base::value::{InvalidValue, may_have_secret};
+use jetsink_sinks_contract::{Address, Destination, Forms, Shorthand};
 use url::{Position, Url};
 
 use super::settings::HttpSettings;
 use super::url::UrlError;
-use crate::base::value::{InvalidValue, may_have_secret};
-use crate::sinks::{Address, Destination, Forms, Shorthand};
 
 /// A query parameter with one of these in its name is taken for a credential.
 const CREDENTIALS: [&str; 8] = [

@@ -3,13 +3,12 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, Mac as _};
+use jetsink_base::secret_setting;
+use jetsink_base::value::{Checks, TextOrNothing};
 use reqwest::header::{HeaderName, HeaderValue};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sha2::Sha256;
-
-use crate::base::value::secret::secret_setting;
-use crate::base::value::{Checks, TextOrNothing};
 
 /// `[sink.http.signature]`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

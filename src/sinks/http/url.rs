@@ -1,10 +1,9 @@
 //! The URLs of the requests, which can be templates.
 
+use jetsink_base::reason::ReasonCode;
+use jetsink_disposition::Refusal;
+use jetsink_message::record::{FieldPath, PathError, Record, Template, TemplateError};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-
-use crate::base::reason::ReasonCode;
-use crate::disposition::Refusal;
-use crate::message::record::{FieldPath, PathError, Record, Template, TemplateError};
 
 /// Everything but the unreserved characters of RFC 3986. So a value cannot leave its path segment or query value.
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
@@ -225,9 +224,10 @@ fn append_value(value: &str, url: &mut String) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_message::envelope::Envelope;
+    use jetsink_sinks_kit::conformance::message;
+
     use super::*;
-    use crate::message::envelope::Envelope;
-    use crate::testing::conformance::message;
 
     fn url(template: &str, id: &str) -> Option<String> {
         let envelope = Envelope {
@@ -243,7 +243,11 @@ mod tests {
 
     #[test]
     fn the_result_of_an_expression_is_escaped_like_a_field() {
-        let record = Record::new(crate::testing::builders::envelope(1).subject("a.b").build());
+        let record = Record::new(
+            jetsink_message::envelope::builder::envelope(1)
+                .subject("a.b")
+                .build(),
+        );
         let url = |text| {
             UrlTemplate::parse(text)
                 .unwrap()

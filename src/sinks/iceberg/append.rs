@@ -9,6 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use iceberg::spec::{DataFile, SnapshotRef};
+use jetsink_message::envelope::Identity;
+use jetsink_message::record::Record;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{debug, warn};
@@ -21,8 +23,6 @@ use super::retries::Retries;
 use super::rows::{Partition, Rows, write_files};
 use super::storage::Storage;
 use super::table::{Table, View};
-use crate::message::envelope::Identity;
-use crate::message::record::Record;
 
 /// Older uncommitted files are written again, since cleaners remove files that no snapshot lists.
 const UNCOMMITTED_LIFETIME: Duration = Duration::from_secs(3600);
@@ -178,12 +178,10 @@ async fn commit(
     let storage = table.catalog.storage();
     let commit = Commit::prepare(storage, &view, &files.files, retries.upkeep).await?;
     retries.note_commit(&view.metadata, !commit.expired.is_empty());
-    #[cfg(feature = "testing")]
-    crate::base::failpoint::hit("iceberg.before_commit");
+    jetsink_base::failpoint::hit("iceberg.before_commit");
     let response = table.catalog.commit(&commit.requirements, &commit.updates);
     let metadata = response.await?;
-    #[cfg(feature = "testing")]
-    crate::base::failpoint::hit("iceberg.after_commit");
+    jetsink_base::failpoint::hit("iceberg.after_commit");
     if metadata.snapshot_by_id(commit.snapshot_id).is_none() {
         return Err(TableError::NotApplied);
     }

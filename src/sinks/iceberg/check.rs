@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use iceberg::spec::TableMetadata;
+use jetsink_diagnostics::{Code, Finding};
+use jetsink_jetstream::preflight::DestinationHistory;
+use jetsink_sinks_contract::DestinationCheck;
 use tokio::time::timeout;
 
 use super::catalog::{Catalog, CatalogError, CatalogSettings};
-use crate::diagnostics::{Code, Finding};
-use crate::jetstream::preflight::DestinationHistory;
-use crate::sinks::DestinationCheck;
 
 /// How long all requests of a check can take together.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(15);

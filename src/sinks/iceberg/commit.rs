@@ -8,16 +8,16 @@ use iceberg::spec::{
     SnapshotRef, SnapshotReference, SnapshotRetention, Summary, TableMetadata,
 };
 use iceberg::{TableRequirement, TableUpdate};
+use jetsink_base::clock::{Clock as _, SystemClock};
 use serde::Deserialize;
 use tracing::warn;
 use uuid::Uuid;
 
 use super::error::{FormatError, TableError};
-use super::expiry::Refs;
+use super::expiry::{self, Refs};
 use super::storage::Storage;
 use super::table::View;
-use super::{expiry, locations, manifests, merge};
-use crate::base::clock::{Clock as _, SystemClock};
+use super::{locations, manifests, merge};
 
 const CONCURRENT_READS: usize = 10;
 

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use iceberg::spec::DataFileBuilderError;
+use jetsink_disposition::Fault;
+use jetsink_sinks_parquet::SchemaError;
 use parquet::errors::ParquetError;
 use tokio::task::spawn_blocking;
 
 use super::catalog::CatalogError;
 use super::storage::StorageError;
-use crate::disposition::Fault;
-use crate::sinks::kit::parquet::SchemaError;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum TableError {

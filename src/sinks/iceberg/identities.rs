@@ -7,6 +7,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use iceberg::spec::TableMetadata;
+use jetsink_base::clock::Timestamp;
+use jetsink_message::envelope::Identity;
 use parquet::column::reader::{ColumnReader, ColumnReaderImpl, get_column_reader};
 use parquet::data_type::{ByteArrayType, DataType, Int64Type};
 use parquet::errors::ParquetError;
@@ -23,8 +25,6 @@ use super::error::{FormatError, TableError, blocking};
 use super::schema;
 use super::search::{Bounds, Search, UNBOUNDED};
 use super::storage::Storage;
-use crate::base::clock::Timestamp;
-use crate::message::envelope::Identity;
 
 const STREAM: &str = "stream";
 const SEQUENCE: &str = "stream_sequence";

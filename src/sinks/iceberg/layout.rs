@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use iceberg::spec::{FormatVersion, PartitionSpecRef, SchemaRef, TableMetadata};
 use iceberg::{TableRequirement, TableUpdate};
+use jetsink_sinks_parquet::ParquetEncoder;
 
 use super::error::LayoutError;
 use super::identities::IdentityColumns;
 use super::partition::Partitioner;
 use super::schema;
 use super::settings::IcebergSettings;
-use crate::sinks::kit::parquet::ParquetEncoder;
 
 /// In a commit, this id means the schema that the same commit adds.
 const ADDED_SCHEMA_ID: i32 = -1;

@@ -49,10 +49,16 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_delivery::{
+    BoxFuture, Guarantee, Memory, Sink, SinkLimits, SinkNotice, SinkProfile, Turn, WriteBatch,
+    WriteReport,
+};
+use jetsink_disposition::Fault;
+use jetsink_message::envelope::Identity;
+use jetsink_sinks_kit::driver;
 use roaring::RoaringTreemap;
 use tokio::time::timeout;
-
-pub use settings::IcebergSettings;
 
 use self::append::Appender;
 use self::catalog::Catalog;
@@ -60,14 +66,7 @@ use self::error::TableError;
 use self::search::Search;
 use self::table::Table;
 use self::writer::BatchWriter;
-use crate::base::clock::Timestamp;
-use crate::delivery::{
-    BoxFuture, Guarantee, Memory, Sink, SinkLimits, SinkNotice, SinkProfile, Turn, WriteBatch,
-    WriteReport,
-};
-use crate::disposition::Fault;
-use crate::message::envelope::Identity;
-use crate::sinks::kit::driver;
+pub use settings::IcebergSettings;
 
 /// For the look at the last commit when the sink closes.
 const LAST_CHECK_TIMEOUT: Duration = Duration::from_secs(2);

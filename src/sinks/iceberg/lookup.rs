@@ -8,6 +8,8 @@ use std::sync::Arc;
 
 use futures_util::future::try_join_all;
 use iceberg::spec::{ManifestContentType, ManifestFile, Snapshot, TableMetadata};
+use jetsink_base::clock::Timestamp;
+use jetsink_message::envelope::Identity;
 use parking_lot::Mutex;
 use rustc_hash::{FxHashMap, FxHashSet};
 
@@ -18,8 +20,6 @@ use super::listing::{self, Entry};
 use super::manifests;
 use super::search::{Bounds, Search};
 use super::storage::Storage;
-use crate::base::clock::Timestamp;
-use crate::message::envelope::Identity;
 
 /// Files that are read at once.
 const CONCURRENT_READS: usize = 8;

@@ -5,11 +5,11 @@ use iceberg::spec::{
     Schema, Transform, Type, UnboundPartitionSpec,
 };
 use iceberg::transform::{BoxedTransformFunction, create_transform_function};
+use jetsink_disposition::Refusal;
+use jetsink_sinks_parquet::{Cell, ParquetField};
 use uuid::Uuid;
 
 use super::error::{LayoutError, PartitionError};
-use crate::disposition::Refusal;
-use crate::sinks::kit::parquet::{Cell, ParquetField};
 
 const MICROS_PER_DAY: i64 = 86_400_000_000;
 

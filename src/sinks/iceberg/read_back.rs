@@ -4,16 +4,16 @@
 use std::sync::Arc;
 
 use iceberg::spec::{ManifestContentType, TableMetadata};
+use jetsink_base::clock::Timestamp;
+use jetsink_delivery::BoxFuture;
+use jetsink_message::envelope::Identity;
+use jetsink_sinks_contract::{ReadBack, ReadBackError, ReadScope, RecordVisitor};
 
 use super::catalog::Catalog;
 use super::error::TableError;
 use super::identities::IdentityColumns;
 use super::lookup::Lookup;
 use super::search::Search;
-use crate::base::clock::Timestamp;
-use crate::delivery::BoxFuture;
-use crate::message::envelope::Identity;
-use crate::sinks::{ReadBack, ReadBackError, ReadScope, RecordVisitor};
 
 /// How often the read begins again because its snapshot has expired meanwhile.
 const MAX_RESTARTS: usize = 5;

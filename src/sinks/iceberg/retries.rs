@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use iceberg::spec::TableMetadata;
+use jetsink_base::backoff::{Backoff, Rng};
 
 use super::catalog::CatalogError;
 use super::commit::Upkeep;
 use super::error::TableError;
-use crate::base::backoff::{Backoff, Rng};
 
 /// Commits that may lose against other writers before the write gives up for now.
 const MAX_CONFLICTS: u32 = 20;

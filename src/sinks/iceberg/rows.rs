@@ -8,6 +8,9 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use iceberg::spec::{
     DataContentType, DataFile, DataFileBuilder, DataFileFormat, Datum, Literal, Struct,
 };
+use jetsink_disposition::Refusal;
+use jetsink_message::record::Record;
+use jetsink_sinks_parquet::{ParquetRow, RowGroup, Type};
 use rustc_hash::FxHashMap;
 
 use super::error::{FormatError, TableError, blocking};
@@ -16,9 +19,6 @@ use super::locations;
 use super::partition::PartitionValues;
 use super::storage::Storage;
 use super::table::View;
-use crate::disposition::Refusal;
-use crate::message::record::Record;
-use crate::sinks::kit::parquet::{ParquetRow, RowGroup, Type};
 
 const CONCURRENT_UPLOADS: usize = 16;
 

@@ -6,17 +6,17 @@ use std::sync::Arc;
 use iceberg::spec::{
     ListType, NestedField, NestedFieldRef, PrimitiveType, Schema, TableMetadata, Type,
 };
+use jetsink_base::value::Digits;
+use jetsink_sinks_parquet::{
+    IDENTITY_COLUMNS, ParquetField, Type as FieldType, builtin_fields, declared_fields,
+    stream_field,
+};
+use jetsink_sinks_table::DeclaredColumns;
 
 use super::catalog::NewTable;
 use super::error::LayoutError;
 use super::settings::IcebergSettings;
 use super::{expiry, partition};
-use crate::base::value::Digits;
-use crate::sinks::kit::parquet::{
-    IDENTITY_COLUMNS, ParquetField, Type as FieldType, builtin_fields, declared_fields,
-    stream_field,
-};
-use crate::sinks::table::DeclaredColumns;
 
 /// With the current one, these are ten metadata files.
 const PREVIOUS_METADATA_FILES: &str = "9";

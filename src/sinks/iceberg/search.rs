@@ -2,8 +2,8 @@
 
 use std::ops::RangeInclusive;
 
-use crate::base::clock::Timestamp;
-use crate::message::envelope::Identity;
+use jetsink_base::clock::Timestamp;
+use jetsink_message::envelope::Identity;
 
 /// The lowest and the highest identity values of some rows, as the table stores them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,6 +4,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use iceberg::spec::TableMetadata;
+use jetsink_base::value::{ByteSize, Checks, ConfigDuration};
+use jetsink_delivery::{BoxFuture, Order, Sink};
+use jetsink_diagnostics::{Code, Finding};
+use jetsink_disposition::{PartialOutages, Refusal};
+use jetsink_message::envelope::SourceNames;
+use jetsink_message::record::{PayloadMode, Record};
+use jetsink_sinks_contract::abilities::{Auditable, Tabular};
+use jetsink_sinks_contract::deletes::DeleteHandling;
+use jetsink_sinks_contract::{
+    Abilities, BatchDefaults, DeliveryNeeds, DestinationCheck, DestinationKind, FactsContext,
+    LateWrite, OpenError, ReadBack, ReadBackError, Sharing, SinkAddress, SinkFacts, SinkSettings,
+    TableOutline, TableRows,
+};
+use jetsink_sinks_parquet::{
+    BUILTIN_COLUMNS, IDENTITY_COLUMNS, ParquetEncoder, check_columns, outline,
+};
+use jetsink_sinks_table::DeclaredColumns;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -12,23 +29,6 @@ use super::error::{LayoutError, TableError};
 use super::layout::Layout;
 use super::read_back::TableReader;
 use super::{IcebergSink, check, expiry, partition, schema};
-use crate::base::value::{ByteSize, Checks, ConfigDuration};
-use crate::delivery::{BoxFuture, Order, Sink};
-use crate::diagnostics::{Code, Finding};
-use crate::disposition::{PartialOutages, Refusal};
-use crate::message::envelope::SourceNames;
-use crate::message::record::{PayloadMode, Record};
-use crate::sinks::abilities::{Auditable, Tabular};
-use crate::sinks::deletes::DeleteHandling;
-use crate::sinks::kit::parquet::{
-    BUILTIN_COLUMNS, IDENTITY_COLUMNS, ParquetEncoder, check_columns, outline,
-};
-use crate::sinks::table::DeclaredColumns;
-use crate::sinks::{
-    Abilities, BatchDefaults, DeliveryNeeds, DestinationCheck, DestinationKind, FactsContext,
-    LateWrite, OpenError, ReadBack, ReadBackError, Sharing, SinkAddress, SinkFacts, SinkSettings,
-    TableOutline, TableRows,
-};
 
 /// The day on which the stream stored the message.
 const DEFAULT_PARTITION: &str = "day(timestamp)";
@@ -150,7 +150,7 @@ impl IcebergSettings {
 
 impl IcebergSettings {
     /// A part of the address whose digest durables store. Unlike the text for the log, it never changes.
-    pub(in crate::sinks) fn frozen_address(&self) -> String {
+    pub(crate) fn frozen_address(&self) -> String {
         let (table, catalog) = (self.catalog.table_name(), &self.catalog.catalog);
         format!("into the Iceberg table {table} of {catalog}")
     }

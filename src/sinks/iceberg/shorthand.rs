@@ -1,9 +1,10 @@
 //! `--to iceberg:FOLDER` for the embedded catalog, and `--to iceberg:URL` for a REST catalog.
 
+use jetsink_base::value::InvalidValue;
+use jetsink_sinks_contract::{Address, Destination, Forms, Shorthand};
+
 use super::catalog::TableName;
 use super::settings::IcebergSettings;
-use crate::base::value::InvalidValue;
-use crate::sinks::{Address, Destination, Forms, Shorthand};
 
 /// The name of the embedded catalog in its directory.
 const CATALOG_FILE: &str = "catalog.db";

@@ -4,6 +4,8 @@
 use std::sync::Arc;
 
 use iceberg::spec::TableMetadata;
+use jetsink_delivery::{SinkNotice, SinkNotices};
+use jetsink_message::envelope::Identity;
 use parking_lot::Mutex;
 use tracing::{error, info};
 use uuid::Uuid;
@@ -16,8 +18,6 @@ use super::layout::Layout;
 use super::lookup::Lookup;
 use super::schema;
 use super::settings::IcebergSettings;
-use crate::delivery::{SinkNotice, SinkNotices};
-use crate::message::envelope::Identity;
 
 /// How often a change of the columns may meet the commit of another writer.
 const MAX_ALTERATION_CONFLICTS: usize = 5;

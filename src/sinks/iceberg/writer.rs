@@ -2,6 +2,10 @@
 
 use std::time::Duration;
 
+use jetsink_delivery::{BoxFuture, SinkNotice, WriteBatch};
+use jetsink_disposition::{Destination, Fault, Refusal};
+use jetsink_message::record::Record;
+use jetsink_sinks_kit::driver::{Call, Grouping, Writer};
 use tokio::time::timeout;
 
 use super::IcebergSink;
@@ -9,10 +13,6 @@ use super::append::Append;
 use super::error::TableError;
 use super::rows::{Partition, Rows};
 use super::table::View;
-use crate::delivery::{BoxFuture, SinkNotice, WriteBatch};
-use crate::disposition::{Destination, Fault, Refusal};
-use crate::message::record::Record;
-use crate::sinks::kit::driver::{Call, Grouping, Writer};
 
 /// The most data files of one commit. A batch with more partitions takes several commits, so that
 /// each of them can end within the timeout.

@@ -5,6 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use jetsink_diagnostics::{Code, Finding};
+use jetsink_jetstream::preflight::DestinationHistory;
+use jetsink_message::envelope::SourceNames;
+use jetsink_sinks_contract::DestinationCheck;
 use rdkafka::error::RDKafkaErrorCode;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
@@ -16,10 +20,6 @@ use super::journal::JournalTopic;
 use super::limits::TopicConfig;
 use super::producer::Producer;
 use super::settings::{KafkaSettings, RecordTimestamp};
-use crate::diagnostics::{Code, Finding};
-use crate::jetstream::preflight::DestinationHistory;
-use crate::message::envelope::SourceNames;
-use crate::sinks::DestinationCheck;
 
 /// How long the check waits for a producer id, or for its refusal.
 const PRODUCER_ID_TIMEOUT: Duration = Duration::from_secs(3);

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use jetsink_base::secret::{Secret, SecretSource};
 use rdkafka::ClientConfig;
 use rdkafka::admin::AdminClient;
 use rdkafka::config::{FromClientConfigAndContext, RDKafkaLogLevel};
@@ -18,7 +19,6 @@ use super::context::{Context, TLS_FILES};
 use super::error::KafkaSinkError;
 use super::oauth::TokenSource;
 use super::settings::KafkaSettings;
-use crate::base::secret::{Secret, SecretSource};
 
 /// The deadline of a request for metadata, including the connection and the login.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);

@@ -3,13 +3,14 @@
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
+use jetsink_delivery::BoxFuture;
+use jetsink_message::record::{Record, Template};
+use jetsink_sinks_contract::LastWriteWins;
+
 use super::clients::{CLOSE_TIMEOUT, Clients, REQUEST_TIMEOUT, off_runtime};
 use super::limits::TopicConfig;
 use super::record::Encoder;
 use super::settings::KafkaSettings;
-use crate::delivery::BoxFuture;
-use crate::message::record::{Record, Template};
-use crate::sinks::LastWriteWins;
 
 pub(super) struct Compaction {
     encoder: Encoder,

@@ -5,6 +5,7 @@ use std::error::Error;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use jetsink_base::secret::{REDACTED, Secret};
 use parking_lot::Mutex;
 use rdkafka::client::OAuthToken;
 use rdkafka::config::RDKafkaLogLevel;
@@ -17,7 +18,6 @@ use tracing::debug;
 
 use super::error::KafkaSinkError;
 use super::oauth::TokenSource;
-use crate::base::secret::{REDACTED, Secret};
 
 /// librdkafka's property and the sink's key for the CAs, the client certificate and its key.
 pub(super) const TLS_FILES: [(&str, &str); 3] = [

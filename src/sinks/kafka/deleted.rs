@@ -6,6 +6,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::backoff::Backoff;
 use rdkafka::error::RDKafkaErrorCode as Code;
 use tokio::time::sleep;
 
@@ -13,7 +14,6 @@ use super::clients::{Clients, Role, off_runtime};
 use super::context::Reports;
 use super::error::{KafkaSinkError, is_missing_topic};
 use super::producer::SharedProducer;
-use crate::base::backoff::Backoff;
 
 /// The wait for delivery reports before each lookup.
 const LOOKUP_BACKOFF: Backoff = Backoff::between(Duration::from_secs(1), Duration::from_secs(8));

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
+use jetsink_base::error::chain;
+use jetsink_base::secret::SecretError;
+use jetsink_diagnostics::{Detail, KnownCause};
+use jetsink_disposition::Fault;
 use rdkafka::error::RDKafkaErrorCode as Code;
-
-use crate::base::error::chain;
-use crate::base::secret::SecretError;
-use crate::diagnostics::{Detail, KnownCause};
-use crate::disposition::Fault;
 
 /// A failure for which no message is to blame.
 #[derive(Debug, thiserror::Error)]

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_disposition::Fault;
 use rdkafka::error::RDKafkaErrorCode as Code;
 
 use super::context::{Reports, Stored};
@@ -12,7 +13,6 @@ use super::error::is_caused_by_gap;
 use super::producer::{Producer, Until};
 use super::record::Scratch;
 use super::request::{Request, shared_fault};
-use crate::disposition::Fault;
 
 /// How long jetsink waits for further reports after a gapless producer has stopped.
 const LAST_REPORTS_TIMEOUT: Duration = Duration::from_secs(1);

@@ -38,7 +38,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-pub use settings::KafkaSettings;
+use jetsink_base::clock::Timestamp;
+use jetsink_delivery::{
+    BoxFuture, Guarantee, Memory, Sink, SinkNotice, SinkNotices, SinkProfile, Turn, WriteBatch,
+    WriteReport,
+};
+use jetsink_disposition::{Destination, Fault, Refusal};
+use jetsink_message::envelope::{Identity, SourceNames};
+use jetsink_message::record::Record;
+use jetsink_sinks_kit::driver::{self, Call, Grouping, Writer};
 
 use self::clients::{Clients, Role};
 use self::deleted::DeletedTopics;
@@ -48,15 +56,7 @@ use self::producer::{Producer, SharedProducer};
 use self::record::{Encoder, Route};
 use self::request::{Request, Shared};
 use self::transactions::Transactions;
-use crate::base::clock::Timestamp;
-use crate::delivery::{
-    BoxFuture, Guarantee, Memory, Sink, SinkNotice, SinkNotices, SinkProfile, Turn, WriteBatch,
-    WriteReport,
-};
-use crate::disposition::{Destination, Fault, Refusal};
-use crate::message::envelope::{Identity, SourceNames};
-use crate::message::record::Record;
-use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
+pub use settings::KafkaSettings;
 
 struct KafkaSink {
     shared: Shared,

@@ -3,16 +3,16 @@
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
+use jetsink_base::clock::{Clock as _, SystemClock};
+use jetsink_sinks_kit::tls::TlsFiles;
+use jetsink_sinks_web::oauth::{AccessTokenCache, OAuth2Settings};
+use jetsink_sinks_web::transport as web;
 use parking_lot::Mutex;
 use rdkafka::client::OAuthToken;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use super::settings::KafkaSettings;
-use crate::base::clock::{Clock as _, SystemClock};
-use crate::sinks::kit::oauth::{AccessTokenCache, OAuth2Settings};
-use crate::sinks::kit::tls::TlsFiles;
-use crate::sinks::kit::web;
 
 /// Longer than a request for a token may take.
 const TOKEN_TIMEOUT: Duration = Duration::from_secs(15);

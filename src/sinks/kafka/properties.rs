@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use jetsink_base::secret::Secret;
+use jetsink_base::value::Checks;
 use rdkafka::ClientConfig;
 use rdkafka::error::KafkaError;
 use rdkafka::types::RDKafkaConfRes;
 use serde::Deserialize;
-
-use crate::base::secret::Secret;
-use crate::base::value::Checks;
 
 /// Other names of the properties that jetsink sets or refuses. With two names of one property, the
 /// order of a hash map would decide.

@@ -5,6 +5,14 @@ use std::io::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_disposition::{Fault, Refusal};
+use jetsink_message::envelope::Envelope;
+use jetsink_message::record::time_text::TimeText;
+use jetsink_message::record::{BrokerRecord, FillError, Record, Template};
+use jetsink_sinks_contract::SinkInput;
+use jetsink_sinks_contract::deletes::BucketDeletes;
+use jetsink_sinks_kit::forwarding::{Forwarding, MESSAGE_ID, SEQUENCE, STREAM, TIMESTAMP};
 use rdkafka::message::{Header, Headers as _, OwnedHeaders};
 
 use super::context::Ticket;
@@ -12,14 +20,6 @@ use super::limits::Limits;
 use super::producer::Outgoing;
 use super::settings::{KafkaSettings, RecordTimestamp};
 use super::topic::Topics;
-use crate::base::clock::Timestamp;
-use crate::disposition::{Fault, Refusal};
-use crate::message::envelope::Envelope;
-use crate::message::record::time_text::TimeText;
-use crate::message::record::{BrokerRecord, FillError, Record, Template};
-use crate::sinks::SinkInput;
-use crate::sinks::deletes::BucketDeletes;
-use crate::sinks::kit::forwarding::{Forwarding, MESSAGE_ID, SEQUENCE, STREAM, TIMESTAMP};
 
 const SUBJECT: &str = "Jetsink-Subject";
 
@@ -100,7 +100,7 @@ impl Encoder {
         Ok(Route { topic, key })
     }
 
-    /// See [`Sink::order_key`](crate::delivery::Sink::order_key).
+    /// See [`Sink::order_key`](jetsink_delivery::Sink::order_key).
     pub(super) fn order_key(&self, record: &Record) -> Option<u64> {
         let route = self
             .route(record)

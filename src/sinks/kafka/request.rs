@@ -4,6 +4,11 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::clock::{Clock as _, SystemClock};
+use jetsink_delivery::WriteBatch;
+use jetsink_disposition::{Fault, Refusal};
+use jetsink_message::record::Record;
+use jetsink_sinks_kit::driver::Call;
 use rdkafka::error::RDKafkaErrorCode as Code;
 use tokio::time::timeout;
 
@@ -14,11 +19,6 @@ use super::error::{Cause, KafkaSinkError, is_fenced, is_missing_topic};
 use super::limits::{Limits, TopicLimits};
 use super::producer::{Lease, Producer, SharedProducer, Until};
 use super::record::{Encoder, Route, Scratch};
-use crate::base::clock::{Clock as _, SystemClock};
-use crate::delivery::WriteBatch;
-use crate::disposition::{Fault, Refusal};
-use crate::message::record::Record;
-use crate::sinks::kit::driver::Call;
 
 /// What the requests of a sink share.
 pub(super) struct Shared {

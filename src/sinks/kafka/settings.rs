@@ -4,6 +4,23 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::value::address::{is_host_name, is_loopback};
+use jetsink_base::value::{ByteSize, Checks, Password, SecretText};
+use jetsink_delivery::{BoxFuture, Sink};
+use jetsink_disposition::{PartialOutages, Refusal};
+use jetsink_message::envelope::SourceNames;
+use jetsink_message::record::{BrokerRecord, FieldPath, Record, Template};
+use jetsink_sinks_contract::abilities::Overwriting;
+use jetsink_sinks_contract::deletes::{BucketDeletes, DeleteHandling};
+use jetsink_sinks_contract::facts::names_in_use;
+use jetsink_sinks_contract::misreading::{Corrected, KeyValue, Misreading};
+use jetsink_sinks_contract::{
+    Abilities, DeliveryNeeds, DestinationCheck, DestinationKind, FactsContext, LastWriteWins,
+    LateWrite, ListedData, MessageList, OpenError, Sharing, SinkAddress, SinkFacts, SinkInput,
+    SinkSettings,
+};
+use jetsink_sinks_kit::tls::TlsFiles;
+use jetsink_sinks_web::oauth::OAuth2Settings;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -12,23 +29,6 @@ use super::properties::Properties;
 use super::record::Encoder;
 use super::topic::{self, Topics};
 use super::{KafkaSink, check};
-use crate::base::value::address::{is_host_name, is_loopback};
-use crate::base::value::{ByteSize, Checks, Password, SecretText};
-use crate::delivery::{BoxFuture, Sink};
-use crate::disposition::{PartialOutages, Refusal};
-use crate::message::envelope::SourceNames;
-use crate::message::record::{BrokerRecord, FieldPath, Record, Template};
-use crate::sinks::abilities::Overwriting;
-use crate::sinks::deletes::{BucketDeletes, DeleteHandling};
-use crate::sinks::facts::names_in_use;
-use crate::sinks::kit::oauth::OAuth2Settings;
-use crate::sinks::kit::tls::TlsFiles;
-use crate::sinks::misreading::{Corrected, KeyValue, Misreading};
-use crate::sinks::{
-    Abilities, DeliveryNeeds, DestinationCheck, DestinationKind, FactsContext, LastWriteWins,
-    LateWrite, ListedData, MessageList, OpenError, Sharing, SinkAddress, SinkFacts, SinkInput,
-    SinkSettings,
-};
 
 const DEFAULT_PORT: u16 = 9092;
 /// The open transaction of a killed daemon hides later records from readers this long.
@@ -44,19 +44,19 @@ pub struct KafkaSettings {
     /// The bootstrap brokers, separated by commas. Required.
     /// Example: `"kafka-1:9092,kafka-2:9092"`.
     #[serde(skip_serializing_if = "String::is_empty")]
-    pub(in crate::sinks) brokers: String,
+    pub(crate) brokers: String,
     /// The topic, as a template. It must exist. Required. Example: `"shop.{tokens[0]}"`.
     #[serde(skip_serializing_if = "Template::is_empty")]
-    pub(in crate::sinks) topic: Template,
+    pub(crate) topic: Template,
     /// The key, as a template. Records with the same key share a partition, and keep their
     /// order when writes fail. Not set: records have no key, and spread over the partitions. Example: `"{subject}"`.
-    pub(in crate::sinks) key: Option<Template>,
+    pub key: Option<Template>,
     /// Write a message that lacks a value of `key` without a key. Otherwise it gets a dead letter.
     pub(super) optional_key: bool,
     /// Write an empty payload as a null value, which deletes its key from a compacted topic. If `key`
     /// is `{subject}` or `{kv_key}`, the marker of an expired message also becomes a null value. A
     /// key-value bucket in a compacted topic needs no such setting.
-    pub(in crate::sinks) tombstones: bool,
+    pub(crate) tombstones: bool,
     /// The timestamp of a record: when jetsink sent it, or when the stream stored the message.
     /// Kafka's retention counts from this time.
     pub(super) timestamp: RecordTimestamp,
@@ -70,7 +70,7 @@ pub struct KafkaSettings {
     pub(super) keep_headers: Vec<String>,
     /// Write each batch in a transaction, so that `read_committed` readers get each message once.
     /// Otherwise a redelivered message is stored again.
-    pub(in crate::sinks) transactional: bool,
+    pub(crate) transactional: bool,
     /// The prefix of the `transactional.id` and of the journal's topic. jetsink appends the names
     /// of the stream and the durable.
     pub(super) transactional_prefix: String,
@@ -201,7 +201,7 @@ impl KafkaSettings {
     }
 
     /// What a compacted topic gets.
-    pub(in crate::sinks) fn bucket_deletes(&self) -> BucketDeletes {
+    pub(crate) fn bucket_deletes(&self) -> BucketDeletes {
         self.key.as_ref().map_or(BucketDeletes::Stored, |key| {
             BucketDeletes::by_templates(&[("key", key), ("topic", &self.topic)])
         })

@@ -1,8 +1,9 @@
 //! `--to kafka://HOST/TOPIC`.
 
+use jetsink_base::value::InvalidValue;
+use jetsink_sinks_contract::{Address, Destination, Forms, Shorthand};
+
 use super::settings::{KafkaSettings, parse_brokers};
-use crate::base::value::InvalidValue;
-use crate::sinks::{Address, Destination, Forms, Shorthand};
 
 impl Shorthand for KafkaSettings {
     fn forms(&self) -> Forms {

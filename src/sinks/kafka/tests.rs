@@ -2,16 +2,17 @@
 
 use std::time::Duration;
 
+use jetsink_conformance::write_now;
+use jetsink_disposition::Fault;
+use jetsink_message::envelope::SourceNames;
+use jetsink_message::record::{Record, Template};
+use jetsink_sinks_kit::conformance::{message, messages};
 use rdkafka::mocking::{MockCluster, MockCoordinator};
 use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
 use tokio::time::Instant;
 
 use super::record::Encoder;
 use super::{KafkaSettings, KafkaSink, check};
-use crate::disposition::Fault;
-use crate::message::envelope::SourceNames;
-use crate::message::record::{Record, Template};
-use crate::testing::conformance::{message, messages, write_now};
 
 fn settings(topic: &str, key: &str) -> KafkaSettings {
     KafkaSettings {

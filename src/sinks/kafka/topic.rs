@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
+use jetsink_disposition::{Destination, Fault};
+use jetsink_message::record::{Record, Template};
 use rdkafka::error::RDKafkaErrorCode as Code;
 
 use super::error::topic_problem;
 use super::journal;
 use super::settings::KafkaSettings;
-use crate::disposition::{Destination, Fault};
-use crate::message::record::{Record, Template};
 
 const MAX_NAME: usize = 249;
 

@@ -10,6 +10,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_delivery::{SinkNotice, SinkNotices};
+use jetsink_disposition::Fault;
+use jetsink_message::envelope::{Identity, SourceNames};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
 use rdkafka::producer::Producer as _;
 use tokio::sync::{Mutex, OwnedMutexGuard};
@@ -24,10 +28,6 @@ use super::producer::{Outgoing, Producer, Until};
 use super::request::{Request, shared_fault};
 use super::settings::KafkaSettings;
 use super::transaction_size::{Attempt, TransactionSize};
-use crate::base::clock::Timestamp;
-use crate::delivery::{SinkNotice, SinkNotices};
-use crate::disposition::Fault;
-use crate::message::envelope::{Identity, SourceNames};
 
 /// The deadline of fencing, and of a commit.
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(30);

@@ -1,12 +1,11 @@
 //! The messages and cases that the conformance suite of the sinks shares with `jetsink plugin
-//! test`. The suite itself is in `testing`, which a release build does not have.
+//! test`. The suite itself is in `tests/conformance`.
 
 use std::time::Duration;
 
 use bytes::Bytes;
-
-use crate::base::clock::Timestamp;
-use crate::message::envelope::{Body, Envelope, Headers, SharedMetadata, SourceNames};
+use jetsink_base::clock::Timestamp;
+use jetsink_message::envelope::{Body, Envelope, Headers, SharedMetadata, SourceNames};
 
 /// When the message of sequence 0 was stored. Each next message is 50 µs later.
 pub const EPOCH: i64 = 1_796_078_187_322_511_484;
@@ -45,12 +44,12 @@ pub fn large_message(sequence: u64, bytes: usize) -> Envelope {
 }
 
 /// Batches that repeat sequences. A sink must report every record of them as stored.
-pub(crate) struct Redelivery {
-    pub(crate) name: &'static str,
-    pub(crate) batches: fn() -> Vec<Vec<Envelope>>,
+pub struct Redelivery {
+    pub name: &'static str,
+    pub batches: fn() -> Vec<Vec<Envelope>>,
 }
 
-pub(crate) static REDELIVERIES: [Redelivery; 3] = [
+pub static REDELIVERIES: [Redelivery; 3] = [
     Redelivery {
         name: "messages that come again",
         batches: || vec![messages([1, 2]), messages([2, 3, 3]), messages([1, 2, 3])],

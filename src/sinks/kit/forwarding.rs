@@ -2,17 +2,16 @@
 //! adds the message's identity.
 
 use bytes::Bytes;
+use jetsink_message::envelope::{Envelope, is_command};
+use jetsink_message::record::HeaderFilter;
 
-use crate::message::envelope::{Envelope, is_command};
-use crate::message::record::HeaderFilter;
-
-pub(in crate::sinks) const STREAM: &str = "Jetsink-Stream";
-pub(in crate::sinks) const SEQUENCE: &str = "Jetsink-Stream-Sequence";
-pub(in crate::sinks) const TIMESTAMP: &str = "Jetsink-Timestamp";
-pub(in crate::sinks) const MESSAGE_ID: &str = "Jetsink-Message-Id";
+pub const STREAM: &str = "Jetsink-Stream";
+pub const SEQUENCE: &str = "Jetsink-Stream-Sequence";
+pub const TIMESTAMP: &str = "Jetsink-Timestamp";
+pub const MESSAGE_ID: &str = "Jetsink-Message-Id";
 
 /// The settings `forward_headers`, `omit_headers` and `keep_headers`.
-pub(in crate::sinks) struct Forwarding {
+pub struct Forwarding {
     is_enabled: bool,
     omitted: Vec<String>,
     credentials: HeaderFilter,
@@ -21,7 +20,7 @@ pub(in crate::sinks) struct Forwarding {
 impl Forwarding {
     /// Creates the filter. Besides the `omitted` headers, it drops those that the sink writes
     /// itself, so that a publisher cannot forge them: the identity headers above, and `reserved`.
-    pub(in crate::sinks) fn new(is_enabled: bool, omitted: &[String], reserved: &str) -> Self {
+    pub fn new(is_enabled: bool, omitted: &[String], reserved: &str) -> Self {
         let reserved = [STREAM, SEQUENCE, TIMESTAMP, MESSAGE_ID, reserved].map(str::to_owned);
         Self {
             is_enabled,
@@ -31,13 +30,13 @@ impl Forwarding {
     }
 
     /// Forwards these headers although their names look like those of credentials.
-    pub(in crate::sinks) fn with_kept_headers(mut self, names: &[String]) -> Self {
+    pub fn with_kept_headers(mut self, names: &[String]) -> Self {
         self.credentials = HeaderFilter::keeping(names);
         self
     }
 
     /// Returns the value for the header [`MESSAGE_ID`], unless the id is not to be forwarded.
-    pub(in crate::sinks) fn message_id<'a>(&self, envelope: &'a Envelope) -> Option<&'a str> {
+    pub fn message_id<'a>(&self, envelope: &'a Envelope) -> Option<&'a str> {
         if !self.is_enabled || envelope.headers.is_empty() || self.is_omitted("Nats-Msg-Id") {
             return None;
         }
@@ -45,7 +44,7 @@ impl Forwarding {
     }
 
     /// The headers without credentials, commands to nats-server, and omitted or reserved names.
-    pub(in crate::sinks) fn headers<'a>(
+    pub fn headers<'a>(
         &'a self,
         envelope: &'a Envelope,
     ) -> impl Iterator<Item = (&'a str, &'a Bytes)> {
@@ -65,7 +64,7 @@ impl Forwarding {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::conformance::message;
+    use crate::conformance::message;
 
     #[test]
     fn only_a_name_that_looks_like_a_credential_can_be_kept() {

@@ -1,9 +1,8 @@
 //! Decides which texts of a configuration a preview may show. People write tokens into URLs, headers
 //! and arguments, so a text is shown only if it reads like ordinary words.
 
+use jetsink_base::secret::{kind_of, names_credential};
 use regex::Regex;
-
-use crate::base::secret::{kind_of, names_credential};
 
 /// `orders`, `postMessage`, `UTF`, `v2` or `2026`.
 const ORDINARY_WORD: &str = "^([A-Z]{1,4}|[A-Z]?[a-z]{1,15}([A-Z][a-z]{2,15})*)?[0-9]{0,4}$";
@@ -20,14 +19,14 @@ const CREDENTIAL_HINTS: [&str; 8] = [
 ];
 
 /// Whether the text has only words and small numbers, and nothing that looks like a token.
-pub(in crate::sinks) fn is_ordinary(text: &str) -> bool {
+pub fn is_ordinary(text: &str) -> bool {
     let mut words = text.split(|sign: char| !sign.is_ascii_alphanumeric());
     kind_of(text).is_none()
         && Regex::new(ORDINARY_WORD).is_ok_and(|word| words.all(|text| word.is_match(text)))
 }
 
 /// Whether a value under this name can be a credential, however ordinary it looks.
-pub(in crate::sinks) fn hints_at_credential(name: &str) -> bool {
+pub fn hints_at_credential(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
     names_credential(&name) || CREDENTIAL_HINTS.iter().any(|hint| name.contains(hint))
 }

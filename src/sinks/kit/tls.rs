@@ -5,6 +5,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::input::{CERTIFICATES, Input};
+use jetsink_base::secret::SecretSource;
+use jetsink_base::tls::{Trusted, Verifier, client_certificate_fault};
+use jetsink_base::value::{Checks, FilePath};
 use parking_lot::Mutex;
 use rustls::ClientConfig;
 use rustls::crypto::aws_lc_rs;
@@ -14,11 +18,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::base::input::{CERTIFICATES, Input};
-use crate::base::secret::SecretSource;
-pub(in crate::sinks) use crate::base::tls::VerifyMode;
-use crate::base::tls::{Trusted, Verifier, client_certificate_fault};
-use crate::base::value::{Checks, FilePath};
+pub(crate) use jetsink_base::tls::VerifyMode;
 
 /// The files for TLS. Put this into the settings of a sink with `#[serde(flatten)]`.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -38,17 +38,17 @@ pub struct TlsFiles {
 
 impl TlsFiles {
     /// Whether any file is named.
-    pub(in crate::sinks) const fn is_set(&self) -> bool {
+    pub const fn is_set(&self) -> bool {
         self.ca_file.is_some() || self.certificate_file.is_some() || self.key_file.is_some()
     }
 
     /// Whether only one of certificate and key is named.
-    pub(in crate::sinks) const fn has_half_certificate(&self) -> bool {
+    pub const fn has_half_certificate(&self) -> bool {
         self.certificate_file.is_some() != self.key_file.is_some()
     }
 
     /// Checks that the files fit together.
-    pub(in crate::sinks) fn check(&self, checks: &mut Checks<'_>) {
+    pub fn check(&self, checks: &mut Checks<'_>) {
         checks.require(
             !self.has_half_certificate(),
             &["certificate_file", "key_file"],
@@ -63,12 +63,7 @@ impl TlsFiles {
 
     /// Refuses the files for a URL without TLS, over which the secrets would travel in the clear.
     /// `remedy`: how to write a URL with TLS.
-    pub(in crate::sinks) fn check_scheme(
-        &self,
-        has_tls: bool,
-        remedy: &str,
-        checks: &mut Checks<'_>,
-    ) {
+    pub fn check_scheme(&self, has_tls: bool, remedy: &str, checks: &mut Checks<'_>) {
         let key = if self.ca_file.is_some() {
             "ca_file"
         } else {
@@ -86,11 +81,7 @@ impl TlsFiles {
     ///
     /// # Errors
     /// A file cannot be used. The text names it.
-    pub(in crate::sinks) fn client(
-        &self,
-        sink: &str,
-        verify_mode: VerifyMode,
-    ) -> Result<ClientConfig, String> {
+    pub fn client(&self, sink: &str, verify_mode: VerifyMode) -> Result<ClientConfig, String> {
         let file_error = |key: &str, file: &Path, fault: &str| {
             format!(
                 "sink.{sink}.{key}: {} {fault}",

@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use jetsink_diagnostics::Detail;
+use jetsink_message::envelope::SourceNames;
+use jetsink_sinks_contract::url::UrlSettings as _;
 use tokio::time::timeout;
 
 use super::error::LinkError;
@@ -9,9 +12,6 @@ use super::link::Link;
 use super::packet::Protocol;
 use super::reason::Reason;
 use super::settings::{MqttSettings, MqttVersion};
-use crate::diagnostics::Detail;
-use crate::message::envelope::SourceNames;
-use crate::sinks::kit::url::UrlSettings as _;
 
 /// The deadline of one attempt to connect.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);

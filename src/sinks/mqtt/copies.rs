@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use jetsink_message::envelope::Envelope;
+use jetsink_message::record::Record;
 use tokio::time::Instant;
 
 use super::suspects::{MessageKey, Suspects};
-use crate::message::envelope::Envelope;
-use crate::message::record::Record;
 
 const MAX_COPIES: usize = 16;
 /// A message that has not come back within this time is perhaps settled, or with another daemon.

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use jetsink_diagnostics::{Detail, KnownCause};
+
 use super::packet::Response;
 use super::reason::Reason;
-use crate::diagnostics::{Detail, KnownCause};
 
 /// No text of these errors contains what the broker says about a message, since that can quote the payload.
 #[derive(Debug, thiserror::Error)]

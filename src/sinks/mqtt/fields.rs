@@ -5,11 +5,10 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 
 use bytes::Bytes;
-
-use crate::base::json::{self, Members};
-use crate::base::reason::ReasonCode;
-use crate::disposition::{Fault, Refusal};
-use crate::message::record::Record;
+use jetsink_base::json::{self, Members};
+use jetsink_base::reason::ReasonCode;
+use jetsink_disposition::{Fault, Refusal};
+use jetsink_message::record::Record;
 
 const MAX_FIELDS: usize = 500;
 /// The limit for all topics of a message together, since each repeats the prefix.

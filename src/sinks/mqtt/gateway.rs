@@ -2,20 +2,19 @@
 //! of the stream's own server.
 
 use bytes::Bytes;
+use jetsink_base::clock::Timestamp;
+use jetsink_base::subject::SubjectPattern;
+use jetsink_delivery::BoxFuture;
+use jetsink_message::envelope::{
+    Body, Envelope, Headers, RENAMED_GATEWAY_HEADER, SharedMetadata, SourceNames, subject_to_topic,
+    topic_to_subject,
+};
+use jetsink_message::record::Record;
+use jetsink_sinks_contract::abilities::{GatewayClient, MqttSessions};
 
 use super::connector::Connector;
 use super::packet::Protocol;
 use super::settings::MqttSettings;
-use crate::base::clock::Timestamp;
-use crate::base::subject::SubjectPattern;
-use crate::delivery::BoxFuture;
-use crate::message::envelope::{
-    Body, Envelope, Headers, RENAMED_GATEWAY_HEADER, SharedMetadata, SourceNames, subject_to_topic,
-    topic_to_subject,
-};
-use crate::message::record::Record;
-use crate::nats::Connection;
-use crate::sinks::abilities::GatewayClient;
 
 /// What stands for a `>`, so that a template finds the tokens that it names.
 const WILDCARD_EXAMPLES: [&str; 4] = ["x", "x.x", "x.x.x", "x.x.x.x"];
@@ -23,7 +22,7 @@ const WILDCARD_EXAMPLES: [&str; 4] = ["x", "x.x", "x.x.x", "x.x.x.x"];
 impl GatewayClient for MqttSettings {
     fn leads_back<'a>(
         &'a self,
-        server: &'a Connection,
+        server: &'a dyn MqttSessions,
         source: &'a SourceNames,
         reachable: &'a [SubjectPattern],
         captured: &'a [SubjectPattern],
@@ -41,7 +40,7 @@ impl GatewayClient for MqttSettings {
                 return false;
             };
             let is_own = link.protocol() == Protocol::V311
-                && server.has_mqtt_session(connector.client_id()).await;
+                && server.has_session(connector.client_id()).await;
             link.disconnect().await;
             is_own
         })
@@ -105,8 +104,9 @@ fn example_record(subject: String) -> Record {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_message::record::Template;
+
     use super::*;
-    use crate::message::record::Template;
 
     #[test]
     fn a_topic_returns_only_if_its_subject_is_that_of_the_stream() {

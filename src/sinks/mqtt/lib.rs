@@ -2,6 +2,8 @@
 //!
 //! A message counts as stored when the broker has acknowledged this very message: PUBACK with QoS 1, PUBCOMP with QoS 2. The broker
 //! does not acknowledge messages of QoS 0. They count as stored when the broker has read them.
+//!
+//! Start at `settings.rs`; `session.rs` is the connection to the broker, and `packet.rs` the protocol.
 
 mod connector;
 mod copies;
@@ -25,25 +27,24 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_delivery::{
+    BoxFuture, Guarantee, Sink, SinkNotice, SinkProfile, Turn, WriteBatch, WriteReport,
+};
+use jetsink_disposition::{Destination, Fault, Refusal};
+use jetsink_message::envelope::{Envelope, Headers, SourceNames};
+use jetsink_message::record::{BrokerRecord, Record};
+use jetsink_sinks_kit::discarded::DiscardedMessages;
+use jetsink_sinks_kit::driver::{self, Call, Grouping, Writer};
 use tokio::sync::{Mutex, watch};
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::warn;
 
-pub use settings::MqttSettings;
-
 use self::connector::Connector;
 use self::publishing::Publishing;
 use self::session::{BrokerFacts, Session};
 use self::topic::{Target, Topics};
-use crate::delivery::{
-    BoxFuture, Guarantee, Sink, SinkNotice, SinkProfile, Turn, WriteBatch, WriteReport,
-};
-use crate::disposition::{Destination, Fault, Refusal};
-use crate::message::envelope::{Envelope, Headers, SourceNames};
-use crate::message::record::{BrokerRecord, Record};
-use crate::sinks::kit::discarded::DiscardedMessages;
-use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
+pub use settings::MqttSettings;
 
 struct MqttSink {
     topics: Topics,

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use futures_util::FutureExt as _;
+use jetsink_base::error::chain;
+use jetsink_message::envelope::Envelope;
 use tokio::time::timeout;
 
 use super::error::LinkError;
@@ -13,8 +15,6 @@ use super::properties::Properties;
 use super::reason::Reason;
 use super::settings::MqttSettings;
 use super::transport::Transport;
-use crate::base::error::chain;
-use crate::message::envelope::Envelope;
 
 /// How long a connection may be silent before jetsink sends a ping, unless the broker demands less.
 pub(super) const PING_INTERVAL: Duration = Duration::from_secs(10);

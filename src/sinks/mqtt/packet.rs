@@ -3,9 +3,9 @@
 //! MQTT 5 has properties and reason codes, MQTT 3.1.1 has not.
 
 use bytes::{Buf as _, BufMut, BytesMut};
+use jetsink_disposition::Quote;
 
 use super::reason::Reason;
-use crate::disposition::Quote;
 
 const CONNECT: u8 = 0x10;
 const CONNACK: u8 = 0x20;

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use bytes::BufMut as _;
+use jetsink_message::envelope::Envelope;
+use jetsink_sinks_kit::forwarding::{Forwarding, MESSAGE_ID, SEQUENCE, STREAM, TIMESTAMP};
 
 use super::packet::put_text;
 use super::settings::MqttSettings;
 use super::topic::is_not_allowed;
-use crate::message::envelope::Envelope;
-use crate::sinks::kit::forwarding::{Forwarding, MESSAGE_ID, SEQUENCE, STREAM, TIMESTAMP};
 
 const MESSAGE_EXPIRY: u8 = 0x02;
 const CONTENT_TYPE: u8 = 0x03;
@@ -80,9 +80,10 @@ fn as_mqtt_text(bytes: &[u8]) -> Option<&str> {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_base::value::ConfigDuration;
+    use jetsink_message::envelope::builder::envelope;
+
     use super::*;
-    use crate::base::value::ConfigDuration;
-    use crate::testing::builders::envelope;
 
     fn encoded(settings: &MqttSettings, envelope: &Envelope) -> String {
         String::from_utf8_lossy(Properties::new(settings).encode(envelope)).into_owned()

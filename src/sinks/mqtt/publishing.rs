@@ -10,6 +10,9 @@ use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use jetsink_disposition::{Fault, Refusal};
+use jetsink_message::envelope::{Envelope, Identity};
+use jetsink_sinks_kit::driver::Call;
 
 use super::copies::SuspectCopy;
 use super::error::LinkError;
@@ -20,9 +23,6 @@ use super::reason::{Cause, Reason};
 use super::session::Session;
 use super::suspects::MessageKey;
 use super::topic::Target;
-use crate::disposition::{Fault, Refusal};
-use crate::message::envelope::{Envelope, Identity};
-use crate::sinks::kit::driver::Call;
 
 /// The most suspects that are tried before the next witness.
 const SUSPECTS_PER_ROUND: usize = 16;

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
+use jetsink_base::backoff::{Backoff, Rng};
+use jetsink_disposition::Fault;
 use tokio::time::{Instant, sleep_until};
-
-use crate::base::backoff::{Backoff, Rng};
-use crate::disposition::Fault;
 
 /// The least time between two connects, also while jetsink isolates a message.
 const MIN_CONNECT_INTERVAL: Duration = Duration::from_millis(10);

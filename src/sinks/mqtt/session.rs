@@ -4,6 +4,9 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_disposition::{Destination, Fault};
+use jetsink_sinks_contract::url::UrlSettings as _;
+use jetsink_sinks_kit::discarded::DiscardedMessages;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::info;
@@ -17,9 +20,6 @@ use super::reason::{Cause, Reason};
 use super::reconnects::Reconnects;
 use super::settings::MqttVersion;
 use super::suspects::Suspects;
-use crate::disposition::{Destination, Fault};
-use crate::sinks::kit::discarded::DiscardedMessages;
-use crate::sinks::kit::url::UrlSettings as _;
 
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
 /// After a lost connection one message is in flight, and one more for each so many that are stored. The next hang-up then repeats

@@ -4,6 +4,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::Uri;
+use jetsink_base::secret::server_url;
+use jetsink_base::value::{Checks, ConfigDuration, Password, Url};
+use jetsink_delivery::{BoxFuture, Sink};
+use jetsink_diagnostics::{Code, Finding};
+use jetsink_disposition::{PartialOutages, Refusal};
+use jetsink_message::envelope::SourceNames;
+use jetsink_message::record::{BrokerRecord, Record, Template};
+use jetsink_sinks_contract::abilities::Overwriting;
+use jetsink_sinks_contract::deletes::{BucketDeletes, DeleteHandling};
+use jetsink_sinks_contract::facts::names_in_use;
+use jetsink_sinks_contract::last_write::TemplateTargets;
+use jetsink_sinks_contract::misreading::{Corrected, KeyValue, Misreading};
+use jetsink_sinks_contract::url::{UrlSettings, UrlSource};
+use jetsink_sinks_contract::{
+    Abilities, DeliveryNeeds, DestinationCheck, DestinationKind, ExclusiveUse, FactsContext,
+    LastWriteWins, LateWrite, OpenError, Sharing, SinkAddress, SinkFacts, SinkInput, SinkSettings,
+};
+use jetsink_sinks_kit::tls::TlsFiles;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -13,24 +31,6 @@ use super::error::LinkError;
 use super::packet::Protocol;
 use super::reason::Reason;
 use super::topic::{Topics, fault_of};
-use crate::base::secret::server_url;
-use crate::base::value::{Checks, ConfigDuration, Password, Url};
-use crate::delivery::{BoxFuture, Sink};
-use crate::diagnostics::{Code, Finding};
-use crate::disposition::{PartialOutages, Refusal};
-use crate::message::envelope::SourceNames;
-use crate::message::record::{BrokerRecord, Record, Template};
-use crate::sinks::abilities::Overwriting;
-use crate::sinks::deletes::{BucketDeletes, DeleteHandling};
-use crate::sinks::facts::names_in_use;
-use crate::sinks::kit::tls::TlsFiles;
-use crate::sinks::kit::url::{UrlSettings, UrlSource};
-use crate::sinks::last_write::TemplateTargets;
-use crate::sinks::misreading::{Corrected, KeyValue, Misreading};
-use crate::sinks::{
-    Abilities, DeliveryNeeds, DestinationCheck, DestinationKind, ExclusiveUse, FactsContext,
-    LastWriteWins, LateWrite, OpenError, Sharing, SinkAddress, SinkFacts, SinkInput, SinkSettings,
-};
 
 /// The default client id, without the instance at its end.
 const DEFAULT_ID_PREFIX: &str = "jetsink-{durable}-";
@@ -43,23 +43,23 @@ pub struct MqttSettings {
     /// WebSocket. Required, unless `url_file`, `url_env` or `url_credential` is set.
     /// Example: `"mqtt://127.0.0.1:1883"`.
     #[serde(skip_serializing_if = "Url::is_not_set")]
-    pub url: Url,
+    pub(crate) url: Url,
     #[serde(flatten)]
     pub(super) url_source: UrlSource,
     /// The topic, as a template. Not set: the topic that nats-server's MQTT gateway maps the
     /// subject to, such as `orders/new` for `orders.new`. Example: `"shop/{tokens[1]}"`.
-    pub topic: Option<Template>,
+    pub(crate) topic: Option<Template>,
     /// Publish each top-level field of a JSON object to `<topic>/<field name>`, without the
     /// message's headers. Strings lose their quotes.
     pub(super) topic_per_field: bool,
     /// The quality of service.
     #[schemars(range(max = 2))]
-    pub qos: u8,
+    pub(crate) qos: u8,
     /// Have the broker keep the last message of each topic for new subscribers.
-    pub retain: bool,
+    pub(crate) retain: bool,
     /// With `retain`, let an empty payload delete the retained message of its topic. Otherwise such a
     /// message is rejected, unless it is the delete of a key-value bucket.
-    pub delete_retained: bool,
+    pub(crate) delete_retained: bool,
     /// How long the broker keeps a message for subscribers that are offline. MQTT 5 only.
     /// Example: `"1h"`.
     #[schemars(with = "ConfigDuration")]
@@ -68,27 +68,27 @@ pub struct MqttSettings {
     pub(super) record: BrokerRecord,
     /// Forward headers as user properties, except credentials and commands to nats-server. MQTT 5
     /// only.
-    pub forward_headers: bool,
+    pub(crate) forward_headers: bool,
     /// Additional headers not to forward.
-    pub omit_headers: Vec<String>,
+    pub(crate) omit_headers: Vec<String>,
     /// Headers to forward although their names look like those of credentials.
-    pub keep_headers: Vec<String>,
+    pub(crate) keep_headers: Vec<String>,
     /// The user name at the broker. Example: `"jetsink"`.
-    pub user: Option<String>,
+    pub(crate) user: Option<String>,
     #[serde(flatten)]
     pub(super) password: Password,
     #[serde(flatten)]
     pub(super) tls: TlsFiles,
     /// The protocol name to offer in the TLS handshake, for a broker that shares its port with
     /// other protocols. Example: `"mqtt"`.
-    pub alpn: Option<String>,
+    pub(crate) alpn: Option<String>,
     /// The client id. It must differ between daemons, because two clients with one id disconnect
     /// each other. `{durable}` is the durable's name, `{instance}` is `JETSINK_INSTANCE` or the
     /// host name.
-    pub client_id: String,
+    pub(crate) client_id: String,
     /// A topic for the retained message `online` or `offline`. It may contain `{instance}`.
     /// Example: `"jetsink/{instance}"`.
-    pub status_topic: Option<String>,
+    pub(crate) status_topic: Option<String>,
     /// The MQTT version. `auto` uses 5, or 3.1.1 if the broker does not support 5.
     pub version: MqttVersion,
 }
@@ -231,7 +231,7 @@ impl MqttSettings {
         }
     }
 
-    pub(in crate::sinks) fn bucket_deletes(&self) -> BucketDeletes {
+    pub(crate) fn bucket_deletes(&self) -> BucketDeletes {
         let topic = Vec::from_iter(self.topic.iter().map(|topic| ("topic", topic)));
         match BucketDeletes::by_templates(&topic) {
             _ if !self.retain => BucketDeletes::Stored,
@@ -337,6 +337,7 @@ impl SinkSettings for MqttSettings {
                 "mqtt",
                 self,
                 topic.map(ToString::to_string).unwrap_or_default(),
+                pipeline,
             ),
             kind: DestinationKind::Plain,
             sharing: Sharing::Exclusive(self.exclusive_use(pipeline.durable)),

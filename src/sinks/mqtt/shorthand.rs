@@ -1,8 +1,9 @@
 //! `--to mqtt://HOST/TOPIC`. The topic is optional.
 
+use jetsink_base::value::InvalidValue;
+use jetsink_sinks_contract::{Address, Destination, Forms, Shorthand};
+
 use super::settings::{Broker, MqttSettings};
-use crate::base::value::InvalidValue;
-use crate::sinks::{Address, Destination, Forms, Shorthand};
 
 impl Shorthand for MqttSettings {
     fn forms(&self) -> Forms {

@@ -7,9 +7,8 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use jetsink_message::envelope::Identity;
 use tokio::time::Instant;
-
-use crate::message::envelope::Identity;
 
 /// Confirmed hang-ups after which the next one refuses the message.
 const CONFIRMATIONS: u32 = 4;
@@ -137,9 +136,10 @@ impl Suspects {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_base::backoff::Rng;
+    use jetsink_base::clock::Timestamp;
+
     use super::*;
-    use crate::base::backoff::Rng;
-    use crate::base::clock::Timestamp;
 
     fn message(sequence: u64) -> MessageKey {
         let identity = Identity {

@@ -1,12 +1,13 @@
 //! The topic of a message, and the messages that jetsink refuses before it sends them.
 
+use jetsink_base::reason::ReasonCode;
+use jetsink_disposition::{Destination, Refusal};
+use jetsink_message::envelope::subject_to_topic;
+use jetsink_message::record::{BrokerRecord, Record, Template};
+use jetsink_sinks_contract::deletes::BucketDeletes;
+
 use super::fields::{self, Field};
 use super::settings::MqttSettings;
-use crate::base::reason::ReasonCode;
-use crate::disposition::{Destination, Refusal};
-use crate::message::envelope::subject_to_topic;
-use crate::message::record::{BrokerRecord, Record, Template};
-use crate::sinks::deletes::BucketDeletes;
 
 /// Bytes of a topic: its length on the wire has two bytes.
 const MAX_TOPIC_BYTES: usize = 65_535;
@@ -160,8 +161,9 @@ pub(super) fn is_not_allowed(sign: char) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_message::envelope::builder::envelope;
+
     use super::*;
-    use crate::testing::builders::envelope;
 
     fn topic(
         settings: &MqttSettings,
@@ -180,7 +182,7 @@ mod tests {
     #[test]
     fn a_raw_empty_string_does_not_delete_a_retained_message() {
         let mut record = Record::new(envelope(1).build());
-        record.transform(&mut crate::message::record::Content {
+        record.transform(&mut jetsink_message::record::Content {
             payload: Some("\"\"".into()),
             is_computed: true,
             ..Default::default()

@@ -6,6 +6,9 @@ use axum::http::HeaderValue;
 use axum::http::header::SEC_WEBSOCKET_PROTOCOL;
 use bytes::BytesMut;
 use futures_util::{SinkExt as _, StreamExt as _};
+use jetsink_base::tls::VerifyMode;
+use jetsink_diagnostics::{Detail, KnownCause};
+use jetsink_sinks_contract::url::UrlSettings as _;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -14,9 +17,6 @@ use tokio_websockets::{ClientBuilder, Config, Limits, Message, WebSocketStream};
 
 use super::error::LinkError;
 use super::settings::{Broker, MqttSettings};
-use crate::diagnostics::{Detail, KnownCause};
-use crate::sinks::kit::tls::VerifyMode;
-use crate::sinks::kit::url::UrlSettings as _;
 
 /// The largest WebSocket frame that jetsink sends. Brokers and proxies limit frames, and a packet may span several.
 const MAX_FRAME_BYTES: usize = 64 << 10;

@@ -1,6 +1,13 @@
 //! Runs the queries and the updates of `jetsink audit`.
 
 use async_trait::async_trait;
+use jetsink_disposition::{Fault, Refusal};
+use jetsink_sinks_contract::ReadBackError;
+use jetsink_sinks_table::ledger::ConnectionPurpose;
+use jetsink_sinks_table::{
+    AuditConnection, RowConverter, RowVisitor, TableLayout, TableSchema, TableSettings, Update,
+    next_in_time, qualified,
+};
 use mysql_async::Error;
 use mysql_async::prelude::Queryable as _;
 
@@ -9,13 +16,6 @@ use super::connect::{Connection, cell, texts};
 use super::error::{Classifier, NO_SUCH_TABLE, Verdict, cannot_use, code_of, is_denied};
 use super::literal::Spelling;
 use super::schema::Schema;
-use crate::disposition::{Fault, Refusal};
-use crate::sinks::ReadBackError;
-use crate::sinks::table::ledger::ConnectionPurpose;
-use crate::sinks::table::{
-    AuditConnection, RowConverter, RowVisitor, TableLayout, TableSchema, TableSettings, Update,
-    next_in_time, qualified,
-};
 
 /// With a weaker default the query could see rows that are rolled back later.
 const SNAPSHOT: &str = "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ";

@@ -1,8 +1,8 @@
 //! The queries for the foreign keys, triggers and other dependents of a table.
 
-use crate::sinks::table::Dependence::{Certain, Indexed, Named};
-use crate::sinks::table::features::TableFeature::{Name, Vector, View};
-use crate::sinks::table::{RetypedColumn, literal};
+use jetsink_sinks_contract::sql::features::TableFeature::{Name, Vector, View};
+use jetsink_sinks_table::Dependence::{Certain, Indexed, Named};
+use jetsink_sinks_table::{RetypedColumn, literal};
 
 pub(super) fn select_cascades(parent: &str) -> String {
     format!(

@@ -4,6 +4,13 @@ use std::panic::AssertUnwindSafe;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use jetsink_base::error::chain;
+use jetsink_base::secret::SecretError;
+use jetsink_base::variable::without_final_line_break;
+use jetsink_diagnostics::{Code, Detail, Finding};
+use jetsink_sinks_contract::sql::failure::{SqlFailure, SqlFailureCause};
+use jetsink_sinks_contract::url::UrlSettings as _;
+use jetsink_sinks_table::literal;
 use mysql_async::prelude::Queryable as _;
 use mysql_async::{Conn, Error, OptsBuilder, QueryResult, Row, TextProtocol, Value};
 use tokio::time::timeout;
@@ -12,13 +19,6 @@ use super::dialect::Flavor;
 use super::error::{UNSUPPORTED_AUTHENTICATION, cause_of_refusal, why_unusable};
 use super::server::Server;
 use super::{MysqlSettings, tls};
-use crate::base::error::chain;
-use crate::base::secret::SecretError;
-use crate::base::variable::without_final_line_break;
-use crate::diagnostics::{Code, Detail, Finding};
-use crate::sinks::kit::url::UrlSettings as _;
-use crate::sinks::table::literal;
-use crate::sinks::table::sql_failure::{SqlFailure, SqlFailureCause};
 
 /// The timeout for everything from resolving the host name to setting up the session.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);

@@ -1,10 +1,11 @@
 //! Reads the limits on connections of the server and of the user.
 
+use jetsink_sinks_contract::sql::connection_limits::{ConnectionLimit, ServerLimits};
+use jetsink_sinks_contract::sql::failure::SqlFailure;
+
 use super::MysqlSettings;
 use super::connect::{Connection, cell};
 use super::error::cannot_use;
-use crate::sinks::table::connection_limits::{ConnectionLimit, ServerLimits};
-use crate::sinks::table::sql_failure::SqlFailure;
 
 /// Two rows, which need no privilege. In a session, `max_user_connections` is the account's own
 /// limit if it has one.

@@ -6,8 +6,9 @@
 
 use std::collections::{HashMap, HashSet, VecDeque};
 
+use jetsink_sinks_table::{TableLayout, list, quoted};
+
 use super::schema::Schema;
-use crate::sinks::table::{TableLayout, list, quoted};
 
 /// How many keys one query looks up. The server compares each row that it finds with all of them.
 pub(super) const KEYS_PER_QUERY: usize = 128;

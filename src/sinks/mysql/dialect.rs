@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
+use jetsink_sinks_sql_text::Grammar;
+use jetsink_sinks_table::{
+    Dialect, KeySyntax, LedgerDialect, PayloadSyntax, Repertoire, Replacement, Syntax, TextRules,
+    TimePrecision, json_path, literal, number_pattern,
+};
+
 use super::catalog::{
     select_cascade_removals, select_cascades, select_dependents, select_features,
 };
 use super::types::{TypeName, column_type, sql_type};
-use crate::sinks::table::sql_text::Grammar;
-use crate::sinks::table::{
-    Dialect, KeySyntax, LedgerDialect, PayloadSyntax, Repertoire, Replacement, Syntax, TextRules,
-    TimePrecision, json_path, literal, number_pattern,
-};
 
 /// An index has at most 3,072 bytes, and a character takes four. The rest is for short columns.
 const INDEX_CHARACTERS: usize = 750;

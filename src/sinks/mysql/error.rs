@@ -1,16 +1,16 @@
 //! What an error of the server means for the message and for the sink. The reaction follows from
 //! the error's number. Its text can quote values, so jetsink takes only known names from it.
 
+use jetsink_base::value::size;
+use jetsink_diagnostics::{Detail, KnownCause};
+use jetsink_disposition::{Fault, Refusal};
+use jetsink_sinks_contract::sql::failure::{SqlFailure, SqlFailureCause};
+use jetsink_sinks_contract::url::UrlSettings as _;
+use jetsink_sinks_table::TableLayout;
 use mysql_async::{DriverError, Error, IoError, ServerError};
 
 use super::MysqlSettings;
 use super::schema::Schema;
-use crate::base::value::size;
-use crate::diagnostics::{Detail, KnownCause};
-use crate::disposition::{Fault, Refusal};
-use crate::sinks::kit::url::UrlSettings as _;
-use crate::sinks::table::TableLayout;
-use crate::sinks::table::sql_failure::{SqlFailure, SqlFailureCause};
 
 pub(super) const NO_SUCH_TABLE: u16 = 1146;
 pub(super) const UNSUPPORTED_AUTHENTICATION: &str = "the user has an authentication plugin that \

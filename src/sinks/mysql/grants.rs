@@ -1,10 +1,11 @@
 //! Finds out whether the user has the privilege `TRIGGER`, without which MySQL's catalog shows no
 //! triggers. Only `SHOW GRANTS` includes the privileges of the user's active roles.
 
+use jetsink_sinks_sql_text::{Grammar, quoted_name};
+
 use super::catalog::{quoted, schema_and_table};
 use super::connect::{Connection, cell};
 use super::dialect::Flavor;
-use crate::sinks::table::sql_text::{Grammar, quoted_name};
 
 /// Returns the `GRANT` that the user lacks for this table. `None` also if the server does not tell.
 pub(super) async fn missing_trigger_grant(

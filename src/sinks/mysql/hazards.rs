@@ -1,5 +1,11 @@
 //! Finds the triggers and the time zones with which a write would change the meaning of a table.
 
+use jetsink_sinks_contract::hazard::Hazard;
+use jetsink_sinks_contract::sql::failure::SqlFailure;
+use jetsink_sinks_contract::url::UrlSettings as _;
+use jetsink_sinks_sql_text::Grammar;
+use jetsink_sinks_table::lifecycle::in_time;
+use jetsink_sinks_table::{SqlSettings, qualified};
 use mysql_async::Error;
 
 use super::MysqlSettings;
@@ -8,16 +14,10 @@ use super::connect::{Connection, cell};
 use super::error::{cannot_use, is_denied};
 use super::schema::Schema;
 use super::time_zone::{self, Writer};
-use crate::sinks::hazard::Hazard;
-use crate::sinks::kit::url::UrlSettings as _;
-use crate::sinks::table::lifecycle::in_time;
-use crate::sinks::table::sql_failure::SqlFailure;
-use crate::sinks::table::sql_text::Grammar;
-use crate::sinks::table::{SqlSettings, qualified};
 
 /// See [`SqlSettings::find_hazards`]. A pipeline that has run without
 /// `time_zone` goes on in UTC, as its earlier rows are.
-pub(in crate::sinks) async fn find(
+pub(crate) async fn find(
     settings: &MysqlSettings,
     stream: &str,
     is_new: bool,

@@ -6,16 +6,17 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use jetsink_disposition::Refusal;
+use jetsink_sinks_table::{
+    BatchRows, ColumnType, ColumnValue, Lack, Literals, Lookup, LookupQueries, RowConverter,
+    TableLayout, list, quoted,
+};
+
 use super::counter::Counter;
 use super::dialect::{Flavor, has_same_bytes};
 use super::literal::{Spelling, Unfit};
 use super::schema::Schema;
 use super::types::TypeName;
-use crate::disposition::Refusal;
-use crate::sinks::table::{
-    BatchRows, ColumnType, ColumnValue, Lack, Literals, Lookup, LookupQueries, RowConverter,
-    TableLayout, list, quoted,
-};
 
 /// No `bigint` holds this value, so assigning it fails the statement.
 const OUT_OF_RANGE: &str = "99999999999999999999";

@@ -12,7 +12,7 @@ mod counter;
 mod dialect;
 mod error;
 mod grants;
-pub(super) mod hazards;
+mod hazards;
 mod insert;
 mod ledger;
 mod literal;
@@ -31,25 +31,24 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures_util::TryFutureExt as _;
+use jetsink_disposition::Fault;
+use jetsink_sinks_contract::sql::failure::SqlFailure;
+use jetsink_sinks_kit::driver::Call;
+use jetsink_sinks_table::locks::LockContention;
+use jetsink_sinks_table::optimistic::{OptimisticInserts, WaitingBatches};
+use jetsink_sinks_table::{
+    BatchRows, Database, InsertLimit, IntegerRows, Literals, RowVersion, SessionSlot,
+    StoredMessage, TableLayout, TakenSession, TestRow, qualified,
+};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::warn;
-
-pub use settings::MysqlSettings;
 
 use self::connect::Connection;
 use self::error::{Failure, Verdict};
 use self::requirements::Inspection;
 use self::session::{Ending, Inserted, LeaveOut, Session};
-use crate::disposition::Fault;
-use crate::sinks::kit::driver::Call;
-use crate::sinks::table::locks::LockContention;
-use crate::sinks::table::optimistic::{OptimisticInserts, WaitingBatches};
-use crate::sinks::table::sql_failure::SqlFailure;
-use crate::sinks::table::{
-    BatchRows, Database, InsertLimit, IntegerRows, Literals, RowVersion, SessionSlot,
-    StoredMessage, TableLayout, TakenSession, TestRow, qualified,
-};
+pub use settings::MysqlSettings;
 
 /// One connection, and the settings to open another one.
 struct Mysql {

@@ -1,10 +1,10 @@
 //! Values as SQL literals. Even in strict mode the server changes some values without an error, so
 //! these are refused or cut here, the same way for MySQL and MariaDB.
 
+use jetsink_base::json::{self, StringTracker};
+use jetsink_sinks_table::{ColumnType, ColumnValue};
+
 use super::types::TypeName;
-use crate::base::json;
-use crate::base::json::StringTracker;
-use crate::sinks::table::{ColumnType, ColumnValue};
 
 /// How the values of a column are written.
 #[derive(Debug)]

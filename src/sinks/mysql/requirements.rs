@@ -1,24 +1,23 @@
 //! Inspects and prepares a MySQL table: finds what the table and the user lack, each with the SQL
 //! that repairs it.
 
+use jetsink_diagnostics::{Finding, Level};
+use jetsink_sinks_contract::sql::failure::{SqlFailure, SqlFailureCause};
+use jetsink_sinks_contract::url::UrlSettings as _;
+use jetsink_sinks_table::lifecycle::{TableInspector, in_time};
+use jetsink_sinks_table::{
+    ColumnType, Dependence, Dialect, RowConverter, SqlSettings, TableLayout, TableProblem,
+    TableSchema, first_texts, literal, nullable_warning, qualified, quoted,
+};
 use mysql_async::Error;
 
-use super::MysqlSettings;
 use super::connect::{Connection, cell};
 use super::dialect::with_backticks;
 use super::error::{cannot_use, cause_of, is_denied};
 use super::grants::missing_trigger_grant;
 use super::schema::{Column, Schema};
-use super::time_zone;
 use super::types::TypeName;
-use crate::diagnostics::{Finding, Level};
-use crate::sinks::kit::url::UrlSettings as _;
-use crate::sinks::table::lifecycle::{TableInspector, in_time};
-use crate::sinks::table::sql_failure::{SqlFailure, SqlFailureCause};
-use crate::sinks::table::{
-    ColumnType, Dependence, Dialect, RowConverter, SqlSettings, TableLayout, TableProblem,
-    TableSchema, first_texts, literal, nullable_warning, qualified, quoted,
-};
+use super::{MysqlSettings, time_zone};
 
 /// A table of the settings, as the server has it now.
 pub(super) struct Inspection<'a> {

@@ -1,13 +1,13 @@
 //! Reads a table from the server. `SHOW` resolves its name exactly as `INSERT` does, whatever
 //! `lower_case_table_names` is.
 
+use jetsink_sinks_table::{ColumnType, NormalForm, TableColumn, TableSchema, quoted};
 use mysql_async::Error;
 
 use super::connect::{Connection, TextRow, cell};
 use super::error::{NO_SUCH_TABLE, code_of};
 use super::time_zone::reads_clock;
 use super::types::{TypeName, column_type};
-use crate::sinks::table::{ColumnType, NormalForm, TableColumn, TableSchema, quoted};
 
 /// An existing table.
 #[derive(Debug)]

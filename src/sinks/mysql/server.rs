@@ -1,11 +1,11 @@
 //! The URL: where the server is, and whether the connection has TLS.
 
+use jetsink_base::tls::VerifyMode;
+use jetsink_base::value::InvalidValue;
+use jetsink_base::value::address::is_loopback;
+use jetsink_sinks_kit::tls::TlsFiles;
 use percent_encoding::percent_decode_str;
 use zeroize::Zeroizing;
-
-use crate::base::value::InvalidValue;
-use crate::base::value::address::is_loopback;
-use crate::sinks::kit::tls::{TlsFiles, VerifyMode};
 
 pub(super) const SCHEMES: &[&str] = &["mysql", "mariadb"];
 const DEFAULT_PORT: u16 = 3306;

@@ -1,31 +1,32 @@
 //! Settings of the mysql sink.
 
 use async_trait::async_trait;
+use jetsink_base::value::{Checks, Password, Url};
+use jetsink_base::variable;
+use jetsink_delivery::BacklogStrategy;
+use jetsink_sinks_contract::hazard::Hazard;
+use jetsink_sinks_contract::outline::DecimalStorage;
+use jetsink_sinks_contract::sql::connection_limits::ServerLimits;
+use jetsink_sinks_contract::sql::failure::SqlFailure;
+use jetsink_sinks_contract::url::{UrlSettings, UrlSource};
+use jetsink_sinks_contract::{
+    BatchDefaults, ColumnLimits, DestinationCheck, FactsContext, ReadBackError, SinkAddress,
+};
+use jetsink_sinks_kit::tls::TlsFiles;
+use jetsink_sinks_table::checked::TableCheck;
+use jetsink_sinks_table::ledger::{ConnectionPurpose, LedgerConnection};
+use jetsink_sinks_table::{
+    AuditConnection, Database, Dialect, SqlSettings, SqlSinkProfile, TableSettings, lifecycle,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::Mysql;
 use super::audit::MysqlAudit;
 use super::dialect::Flavor;
 use super::ledger::MysqlLedger;
 use super::requirements::Inspection;
 use super::server::Server;
-use super::time_zone;
-use crate::base::value::{Checks, Password, Url};
-use crate::base::variable;
-use crate::delivery::BacklogStrategy;
-use crate::sinks::hazard::Hazard;
-use crate::sinks::kit::tls::TlsFiles;
-use crate::sinks::kit::url::{UrlSettings, UrlSource};
-use crate::sinks::table::checked::TableCheck;
-use crate::sinks::table::connection_limits::ServerLimits;
-use crate::sinks::table::ledger::{ConnectionPurpose, LedgerConnection};
-use crate::sinks::table::outline::DecimalStorage;
-use crate::sinks::table::sql_failure::SqlFailure;
-use crate::sinks::table::{
-    AuditConnection, Database, Dialect, SqlSettings, SqlSinkProfile, TableSettings, lifecycle,
-};
-use crate::sinks::{BatchDefaults, ColumnLimits, DestinationCheck, ReadBackError, SinkAddress};
+use super::{Mysql, time_zone};
 
 /// Writes each message as a row of a table in MySQL or MariaDB. See docs/guides/databases.md#mysql-and-mariadb.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -36,7 +37,7 @@ pub struct MysqlSettings {
     /// Required, unless `url_file`, `url_env` or `url_credential` is set.
     /// Example: `"mysql://jetsink@db.example:3306/app"`.
     #[serde(skip_serializing_if = "Url::is_not_set")]
-    pub url: Url,
+    pub(crate) url: Url,
     #[serde(flatten)]
     pub(super) url_source: UrlSource,
     #[serde(flatten)]
@@ -124,8 +125,8 @@ impl SqlSettings for MysqlSettings {
         time_zone::check(self.time_zone.as_deref(), checks);
     }
 
-    fn address(&self) -> SinkAddress {
-        SinkAddress::of_server("mysql", self, self.table.shown_name().clone())
+    fn address(&self, pipeline: &FactsContext<'_>) -> SinkAddress {
+        SinkAddress::of_server("mysql", self, self.table.shown_name().clone(), pipeline)
     }
 
     fn has_local_zone(&self) -> bool {

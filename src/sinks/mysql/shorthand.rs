@@ -1,12 +1,12 @@
 //! `--to mysql://USER@HOST/DATABASE`.
 
+use jetsink_base::value::InvalidValue;
+use jetsink_sinks_contract::{Address, Destination, Forms, Shorthand};
+use jetsink_sinks_kit::tls::TlsFiles;
 use url::Url;
 
 use super::server::{SCHEMES, Server};
 use super::settings::MysqlSettings;
-use crate::base::value::InvalidValue;
-use crate::sinks::kit::tls::TlsFiles;
-use crate::sinks::{Address, Destination, Forms, Shorthand};
 
 impl Shorthand for MysqlSettings {
     fn forms(&self) -> Forms {

@@ -1,15 +1,15 @@
 //! The time zone of jetsink's session. It decides what `NOW()` gives in defaults and triggers, and
 //! how the server reads a value for a `timestamp` column.
 
+use jetsink_base::value::Checks;
+use jetsink_sinks_contract::hazard::Hazard;
+use jetsink_sinks_sql_text::Grammar;
+use jetsink_sinks_table::{TableLayout, TableProblem};
 use mysql_async::Error;
 
 use super::connect::{Connection, cell};
 use super::schema::{Column, Schema};
 use super::types::TypeName;
-use crate::base::value::Checks;
-use crate::sinks::hazard::Hazard;
-use crate::sinks::table::sql_text::Grammar;
-use crate::sinks::table::{TableLayout, TableProblem};
 
 /// The beginnings of the functions that give the current time in the zone of the session.
 const CLOCK_FUNCTIONS: [&str; 7] = [

@@ -1,12 +1,12 @@
 //! The TLS options of the client library, which takes certificates and not a rustls configuration.
 
+use jetsink_base::input::{CERTIFICATES, Input};
+use jetsink_base::tls::VerifyMode;
+use jetsink_sinks_kit::tls::TlsFiles;
 use mysql_async::{ClientIdentity, SslOpts};
 use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
-
-use crate::base::input::{CERTIFICATES, Input};
-use crate::sinks::kit::tls::{TlsFiles, VerifyMode};
 
 /// # Errors
 /// A file cannot be used. The text names it.

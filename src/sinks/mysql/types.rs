@@ -1,7 +1,7 @@
 //! The names of types in MySQL and MariaDB.
 
-use crate::base::value::{DataType, Digits};
-use crate::sinks::table::{ColumnType, DurationKind, IntegerRange, TimeLimits};
+use jetsink_base::value::{DataType, Digits};
+use jetsink_sinks_table::{ColumnType, DurationKind, IntegerRange, TimeLimits};
 
 /// A type as `SHOW COLUMNS` names it, such as `decimal(7,2) unsigned`.
 #[derive(Clone, Copy, Debug)]

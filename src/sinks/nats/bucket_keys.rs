@@ -3,13 +3,14 @@
 
 use std::sync::Arc;
 
+use jetsink_delivery::BoxFuture;
+use jetsink_disposition::Destination;
+use jetsink_jetstream::api::StreamConfig;
+use jetsink_message::record::Record;
+use jetsink_nats::{ApiError, StreamReader};
+use jetsink_sinks_contract::LastWriteWins;
+
 use super::NatsSettings;
-use crate::delivery::BoxFuture;
-use crate::disposition::Destination;
-use crate::jetstream::api::StreamConfig;
-use crate::message::record::Record;
-use crate::nats::{ApiError, StreamReader};
-use crate::sinks::LastWriteWins;
 
 pub(super) struct BucketKeys {
     settings: NatsSettings,

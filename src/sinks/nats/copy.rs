@@ -4,15 +4,14 @@
 //! on the other stream. docs/reference/formats.md lists the headers that jetsink adds.
 
 use bytes::Bytes;
-
-use crate::base::subject::{LONGEST_SUBJECT, SubjectPattern, is_service};
-use crate::base::text::on_one_line;
-use crate::disposition::Refusal;
-use crate::message::envelope::{
+use jetsink_base::subject::{LONGEST_SUBJECT, SubjectPattern, is_service};
+use jetsink_base::text::on_one_line;
+use jetsink_disposition::Refusal;
+use jetsink_message::envelope::{
     COPY_ID, Envelope, Headers, ORIGIN_HEADERS, ORIGINAL_ID_HEADER, ORIGINAL_SUBJECT_HEADER,
     Origin, RENAMED_GATEWAY_HEADER, is_command,
 };
-use crate::message::record::{BrokerRecord, Record, Template};
+use jetsink_message::record::{BrokerRecord, Record, Template};
 
 /// How many nats sinks the message has passed.
 const COPIES_HEADER: &str = "Jetsink-Copies";
@@ -27,10 +26,10 @@ pub(super) struct Copies<'a> {
 }
 
 /// A message to publish.
-pub(crate) struct Copy {
-    pub(crate) subject: String,
-    pub(crate) headers: Headers,
-    pub(crate) body: Bytes,
+pub struct Copy {
+    pub subject: String,
+    pub headers: Headers,
+    pub body: Bytes,
 }
 
 impl<'a> Copies<'a> {
@@ -169,8 +168,9 @@ fn origin_of(envelope: &Envelope) -> Origin<'_> {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_sinks_kit::conformance::message;
+
     use super::*;
-    use crate::testing::conformance::message;
 
     fn copy(template: &str, envelope: &Envelope) -> Result<Copy, String> {
         let template = Template::parse(template).unwrap();

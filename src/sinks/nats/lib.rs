@@ -2,6 +2,8 @@
 //!
 //! A message counts as stored when the stream has confirmed its copy. A message that comes again has the same `Nats-Msg-Id`, so the
 //! stream drops the second copy while its duplicate window lasts (docs/guides/nats-sink.md).
+//!
+//! Start at `settings.rs`; `copy.rs` makes the copy of a message, and `target.rs` checks its stream.
 
 mod bucket_keys;
 mod copy;
@@ -15,23 +17,22 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::Mutex;
-
-pub(crate) use copy::Copy as StreamCopy;
-pub(crate) use restore_target::RestoreTarget;
-pub use settings::NatsSettings;
-
-use self::copy::{Copies, Copy};
-use self::target::Target;
-use crate::delivery::{BoxFuture, Guarantee, Sink, SinkProfile, Turn, WriteBatch, WriteReport};
-use crate::diagnostics::Detail;
-use crate::disposition::{Destination, Fault, Refusal};
-use crate::message::record::{BrokerRecord, Record, Template};
-use crate::nats::{
+use jetsink_delivery::{BoxFuture, Guarantee, Sink, SinkProfile, Turn, WriteBatch, WriteReport};
+use jetsink_diagnostics::Detail;
+use jetsink_disposition::{Destination, Fault, Refusal};
+use jetsink_message::record::{BrokerRecord, Record, Template};
+use jetsink_nats::{
     Answer, ApiError, Connection, LastTrouble, NatsError, Refused, Requests, SendError, Stored,
     Ticket,
 };
-use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
+use jetsink_sinks_kit::driver::{self, Call, Grouping, Writer};
+use parking_lot::Mutex;
+
+use self::copy::{Copies, Copy};
+use self::target::Target;
+pub use copy::Copy as StreamCopy;
+pub use restore_target::RestoreTarget;
+pub use settings::NatsSettings;
 
 /// The most copies without a confirmation. With 4,000 the same server stored fewer messages a second (docs/internals/architecture.md#publishing).
 const MAX_IN_FLIGHT: usize = 500;
@@ -47,7 +48,7 @@ const FULL: [u64; 3] = [10_002, 10_023, 10_077];
 const TOO_MANY_REQUESTS: u64 = 10_167;
 
 /// Publishes messages to a stream.
-pub struct NatsSink {
+pub(crate) struct NatsSink {
     connection: Connection,
     last_error: Arc<LastTrouble>,
     subject: Template,

@@ -1,11 +1,12 @@
 //! The rules of this sink for the messages that `jetsink restore` publishes.
 
+use jetsink_disposition::Refusal;
+use jetsink_jetstream::api::{StreamInfo, limit};
+use jetsink_message::record::{Record, Template};
+use jetsink_nats::{Confirmed, Stored, WrongStream};
+
 use super::copy::{Copies, Copy};
 use super::target::{self, Target};
-use crate::disposition::Refusal;
-use crate::jetstream::api::{StreamInfo, limit};
-use crate::message::record::{Record, Template};
-use crate::nats::{Confirmed, Stored, WrongStream};
 
 /// A stream refuses a larger header block.
 const MAX_HEADER_BYTES: usize = 65_535;
@@ -13,7 +14,7 @@ const MAX_HEADER_BYTES: usize = 65_535;
 const ADDED_HEADER_BYTES: usize = 512;
 
 /// A stream that takes restored messages.
-pub(crate) struct RestoreTarget {
+pub struct RestoreTarget {
     stream: String,
     subject: Template,
     target: Target,
@@ -23,7 +24,7 @@ pub(crate) struct RestoreTarget {
 
 impl RestoreTarget {
     /// `max_payload` is the limit of the server.
-    pub(crate) fn new(stream: &StreamInfo, subject: &Template, max_payload: usize) -> Self {
+    pub fn new(stream: &StreamInfo, subject: &Template, max_payload: usize) -> Self {
         let of_stream = limit(stream.config.max_msg_size).and_then(|size| size.try_into().ok());
         Self {
             stream: stream.config.name.clone(),
@@ -34,7 +35,7 @@ impl RestoreTarget {
     }
 
     /// Why this stream would refuse or lose every message.
-    pub(crate) fn obstacle(stream: &StreamInfo) -> Option<String> {
+    pub fn obstacle(stream: &StreamInfo) -> Option<String> {
         target::why_unwritable(stream)
     }
 
@@ -42,7 +43,7 @@ impl RestoreTarget {
     ///
     /// # Errors
     /// The stream would not store it.
-    pub(crate) fn copy(&self, record: &Record) -> Result<Copy, Refusal> {
+    pub fn copy(&self, record: &Record) -> Result<Copy, Refusal> {
         let copy = Copies::new(&self.subject, &self.stream).restored(record)?;
         // A message for another subject would reach whoever listens there.
         if !self.target.captures(&copy.subject) {
@@ -66,13 +67,13 @@ impl RestoreTarget {
 
     /// Whether the copy of a message is certain to be small enough. `header_bytes` is the size of
     /// its header lines, and of the name of its stream. The copy can repeat a part of them.
-    pub(crate) const fn surely_fits(&self, header_bytes: usize, body_bytes: usize) -> bool {
+    pub const fn surely_fits(&self, header_bytes: usize, body_bytes: usize) -> bool {
         let header_bytes = 2 * header_bytes + ADDED_HEADER_BYTES;
         header_bytes <= MAX_HEADER_BYTES && header_bytes + body_bytes <= self.max_bytes
     }
 
     /// Checks that the confirmation comes from this stream.
-    pub(crate) fn verify(&self, stored: Stored) -> Result<Confirmed, WrongStream> {
+    pub fn verify(&self, stored: Stored) -> Result<Confirmed, WrongStream> {
         self.target.stream.verify(stored)
     }
 }

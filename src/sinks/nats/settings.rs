@@ -3,6 +3,25 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::secret::server_url;
+use jetsink_base::secret_setting;
+use jetsink_base::subject::{SubjectPattern, is_service};
+use jetsink_base::value::{Checks, Name, Server};
+use jetsink_delivery::{BoxFuture, Sink};
+use jetsink_diagnostics::{Code, Detail, Finding};
+use jetsink_disposition::{PartialOutages, Refusal};
+use jetsink_jetstream::api::StreamInfo;
+use jetsink_jetstream::connection::{ConnectionSettings, JetStreamApi, SignIn, TlsSettings};
+use jetsink_message::envelope::{SourceNames, bucket_of};
+use jetsink_message::record::{BrokerRecord, Record, Template};
+use jetsink_nats::{Connection, LastTrouble, NatsError, apply_context, apply_urls};
+use jetsink_sinks_contract::abilities::Overwriting;
+use jetsink_sinks_contract::deletes::{BucketDeletes, DeleteHandling};
+use jetsink_sinks_contract::misreading::{Corrected, KeyValue, Misreading};
+use jetsink_sinks_contract::{
+    Abilities, CopyRoute, DeliveryNeeds, DestinationCheck, DestinationKind, FactsContext,
+    LastWriteWins, LateWrite, OpenError, Sharing, SinkAddress, SinkFacts, SinkInput, SinkSettings,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tracing::warn;
@@ -10,27 +29,6 @@ use tracing::warn;
 use super::bucket_keys::BucketKeys;
 use super::copy::Copies;
 use super::{NatsSink, target};
-use crate::base::secret::server_url;
-use crate::base::subject::{SubjectPattern, is_service};
-use crate::base::value::secret::secret_setting;
-use crate::base::value::{Checks, Name, Server};
-use crate::delivery::{BoxFuture, Sink};
-use crate::diagnostics::{Code, Detail, Finding};
-use crate::disposition::{PartialOutages, Refusal};
-use crate::jetstream::api::StreamInfo;
-use crate::message::envelope::{SourceNames, bucket_of};
-use crate::message::record::{BrokerRecord, Record, Template};
-use crate::nats::{
-    Connection, ConnectionSettings, JetStreamApi, LastTrouble, NatsError, SignIn, TlsSettings,
-    apply_context, apply_urls,
-};
-use crate::sinks::abilities::Overwriting;
-use crate::sinks::deletes::{BucketDeletes, DeleteHandling};
-use crate::sinks::misreading::{Corrected, KeyValue, Misreading};
-use crate::sinks::{
-    Abilities, CopyRoute, DeliveryNeeds, DestinationCheck, DestinationKind, FactsContext,
-    LastWriteWins, LateWrite, OpenError, Sharing, SinkAddress, SinkFacts, SinkInput, SinkSettings,
-};
 
 /// Copies messages into another stream. See docs/guides/nats-sink.md.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -47,15 +45,15 @@ pub struct NatsSettings {
     pub(super) record: BrokerRecord,
     /// The servers to publish to, if not those of `nats.servers`, such as `tls://hub.example:4222`.
     #[schemars(with = "Vec<Server>")]
-    pub servers: Vec<String>,
+    pub(crate) servers: Vec<String>,
     #[serde(flatten)]
     credentials: Credentials,
     /// A context of the `nats` command for other servers, which allows every kind of authentication
     /// and TLS. Example: `"hub"`.
-    pub context: Option<String>,
+    pub(crate) context: Option<String>,
     /// The JetStream domain of the stream, if it is not the server's. Example: `"hub"`.
     #[schemars(with = "Name")]
-    pub domain: Option<String>,
+    pub(crate) domain: Option<String>,
     /// The connection settings of `[nats]`.
     #[serde(skip)]
     own_servers: Box<ConnectionSettings>,
@@ -173,7 +171,7 @@ impl NatsSettings {
 
 impl NatsSettings {
     /// A part of the address whose digest durables store. Unlike the text for the log, it never changes.
-    pub(in crate::sinks) fn frozen_address(&self) -> String {
+    pub(crate) fn frozen_address(&self) -> String {
         let servers = match &self.context {
             Some(context) => format!("the server of context {context}"),
             None if self.servers.is_empty() => "the same server".to_owned(),

@@ -1,9 +1,10 @@
 //! `--to stream:NAME/SUBJECT`: another stream of the same servers. `nats://HOST/NAME/SUBJECT` also names
 //! its server.
 
+use jetsink_base::value::InvalidValue;
+use jetsink_sinks_contract::{Address, Destination, Forms, Shorthand};
+
 use super::settings::NatsSettings;
-use crate::base::value::InvalidValue;
-use crate::sinks::{Address, Destination, Forms, Shorthand};
 
 impl Shorthand for NatsSettings {
     fn forms(&self) -> Forms {

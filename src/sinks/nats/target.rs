@@ -2,15 +2,13 @@
 
 use std::time::Duration;
 
+use jetsink_base::subject::SubjectPattern;
+use jetsink_diagnostics::{Code, Finding};
+use jetsink_jetstream::api::StreamInfo;
+use jetsink_jetstream::preflight::{DestinationHistory, loses_messages, may_forget};
+use jetsink_nats::{ApiError, PublishTarget};
+use jetsink_sinks_contract::DestinationCheck;
 use tokio::time::Instant;
-
-use crate::base::subject::SubjectPattern;
-use crate::diagnostics::{Code, Finding};
-use crate::jetstream::api::StreamInfo;
-use crate::jetstream::preflight::{DestinationHistory, loses_messages, may_forget};
-use crate::nats::ApiError;
-use crate::nats::PublishTarget;
-use crate::sinks::DestinationCheck;
 
 /// Findings about the stream `name`, which must capture `pattern`.
 pub(super) fn check(
@@ -133,9 +131,10 @@ const MIN_COPY_BYTES: u64 = 200;
 
 #[cfg(test)]
 mod tests {
+    use jetsink_diagnostics::Level;
+    use jetsink_jetstream::api::StreamConfig;
+
     use super::*;
-    use crate::diagnostics::Level;
-    use crate::jetstream::api::StreamConfig;
 
     fn stream(config: StreamConfig) -> StreamInfo {
         let subjects = vec!["archive.>".into()];

@@ -2,17 +2,17 @@
 //! `from` takes an expression and options, as in the database sinks, and `value` takes only a field
 //! path and one of five types.
 
+use jetsink_base::value::{Checks, ColumnOptions, DataType};
+use jetsink_message::expression::RowExpression;
+use jetsink_message::record::FieldPath;
+use jetsink_sinks_contract::TableOutline;
+use jetsink_sinks_parquet::{BUILTIN_COLUMNS, check_columns, outline};
+use jetsink_sinks_table::{DeclaredColumn, DeclaredColumns};
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
 use super::settings::ObjectStoreSettings;
 use super::value_column::{Column, ColumnType};
-use crate::base::value::{Checks, DataType};
-use crate::message::expression::RowExpression;
-use crate::message::record::FieldPath;
-use crate::sinks::TableOutline;
-use crate::sinks::kit::parquet::{BUILTIN_COLUMNS, check_columns, outline};
-use crate::sinks::table::{ColumnOptions, DeclaredColumn, DeclaredColumns};
 
 /// A column as the configuration has it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]

@@ -11,6 +11,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryFutureExt as _, stream};
+use jetsink_base::clock::Timestamp;
+use jetsink_disposition::Fault;
+use jetsink_message::envelope::Identity;
+use jetsink_sinks_kit::format::{FileFormat, ObjectEntry};
+use jetsink_sinks_web::bucket::is_archived;
 use object_store::path::Path;
 use object_store::{Error, ObjectMeta, ObjectStore, ObjectStoreExt as _};
 use parking_lot::Mutex;
@@ -19,14 +24,10 @@ use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 use tracing::warn;
 
-use super::error::{fault, is_archived};
+use super::error::fault;
 use super::listing::list_after;
 use super::name::{Name, StreamTag};
 use super::text_index;
-use crate::base::clock::Timestamp;
-use crate::disposition::Fault;
-use crate::message::envelope::Identity;
-use crate::sinks::kit::format::{FileFormat, ObjectEntry};
 
 /// The most objects whose messages are remembered.
 const MAX_CACHED_OBJECTS: usize = 1000;

@@ -4,14 +4,15 @@ use std::io::{self, Seek as _, Write as _};
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use jetsink_sinks_contract::ReadBackError;
+use jetsink_sinks_kit::format::FileContent;
+use jetsink_sinks_web::bucket::is_archived;
 use object_store::path::Path;
 use object_store::{Error, GetResult, ObjectMeta, ObjectStore, ObjectStoreExt as _};
 use tokio::time::timeout;
 
-use super::error::{fault, is_archived};
+use super::error::fault;
 use super::store::Store;
-use crate::sinks::ReadBackError;
-use crate::sinks::kit::format::FileContent;
 
 /// Downloads in flight.
 pub(super) const MAX_CONCURRENT_DOWNLOADS: usize = 8;

@@ -2,10 +2,9 @@
 
 use std::error::Error as _;
 
-use crate::disposition::Fault;
-use crate::sinks::kit::bucket;
-pub(super) use crate::sinks::kit::bucket::{is_archived, is_denied, one_line};
-use crate::sinks::kit::disk::FileFailure;
+use jetsink_disposition::Fault;
+use jetsink_sinks_kit::disk::FileFailure;
+use jetsink_sinks_web::bucket;
 
 /// Classifies an error of the client.
 pub(super) fn fault(error: &object_store::Error) -> Fault {

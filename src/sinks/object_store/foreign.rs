@@ -4,24 +4,24 @@
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
+use jetsink_base::clock::Timestamp;
+use jetsink_base::text::on_one_line;
+use jetsink_message::envelope::SourceNames;
+use jetsink_message::record::RecordContent;
+use jetsink_sinks_contract::UnrecognizedContents;
+use jetsink_sinks_kit::format::{FileFormat, is_text};
 use tokio::time::timeout;
 
 use super::name::{Name, StreamTag};
 use super::settings::ObjectStoreSettings;
 use super::store::Store;
 use super::trial::PAGE_SIZE;
-use crate::base::clock::Timestamp;
-use crate::base::text::on_one_line;
-use crate::message::envelope::SourceNames;
-use crate::message::record::RecordContent;
-use crate::sinks::UnrecognizedContents;
-use crate::sinks::kit::format::{FileFormat, is_text};
 
 const LISTING_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl ObjectStoreSettings {
     /// Lists one page, and downloads nothing.
-    pub(in crate::sinks) async fn foreign_files(
+    pub(crate) async fn foreign_files(
         &self,
         source: &SourceNames,
         stream_created: Timestamp,

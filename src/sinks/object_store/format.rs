@@ -5,13 +5,15 @@ use std::sync::Arc;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use jetsink_disposition::Refusal;
+use jetsink_message::record::{
+    BYTES_PER_RECORD, PayloadMode, Record, RecordContent, RecordEncoder,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::parquet::{Columns, ObjectEncoder};
 use super::settings::ObjectStoreSettings;
-use crate::disposition::Refusal;
-use crate::message::record::{BYTES_PER_RECORD, PayloadMode, Record, RecordContent, RecordEncoder};
 
 /// The form of the objects. The name is also the extension.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

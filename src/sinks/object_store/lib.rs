@@ -18,25 +18,31 @@ mod parquet;
 mod provider;
 mod read_back;
 mod settings;
-pub(super) mod shorthand;
+mod shorthand;
 mod store;
-pub(super) mod stored_types;
+mod stored_types;
 #[cfg(test)]
 mod tests;
 mod text_index;
 mod trial;
 mod value_column;
-pub(super) mod whole_records;
+mod whole_records;
 mod writer;
 
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::{Arc, Once};
 
+use jetsink_base::clock::{Clock as _, SystemClock, Timestamp};
+use jetsink_base::text::on_one_line;
+use jetsink_delivery::{
+    BoxFuture, Guarantee, Memory, OlderStream, Sink, SinkLimits, SinkNotice, SinkNotices,
+    SinkProfile, StreamHistory, Turn, WriteBatch, WriteReport,
+};
+use jetsink_disposition::Fault;
+use jetsink_message::envelope::{Identity, SourceNames};
+use jetsink_sinks_kit::{disk, driver};
 use object_store::path::Path;
-
-pub use format::Format;
-pub use settings::ObjectStoreSettings;
 
 use self::dedup::{DedupIndex, Match, MessageRange, SearchScope, WantedMessage};
 use self::format::Encoding;
@@ -44,15 +50,8 @@ use self::name::{Name, StreamTag};
 use self::store::Store;
 use self::trial::Access;
 use self::writer::BatchWriter;
-use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::base::text::on_one_line;
-use crate::delivery::{
-    BoxFuture, Guarantee, Memory, OlderStream, Sink, SinkLimits, SinkNotice, SinkNotices,
-    SinkProfile, StreamHistory, Turn, WriteBatch, WriteReport,
-};
-use crate::disposition::Fault;
-use crate::message::envelope::{Identity, SourceNames};
-use crate::sinks::kit::{disk, driver};
+pub use format::Format;
+pub use settings::ObjectStoreSettings;
 
 /// Messages that are reported as lost are mostly younger than this, in nanoseconds.
 const RECENT_NANOS: i64 = 24 * 3600 * 1_000_000_000;

@@ -2,10 +2,9 @@
 
 use std::fmt;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_message::envelope::Identity;
 use sha2::{Digest as _, Sha256};
-
-use crate::base::clock::Timestamp;
-use crate::message::envelope::Identity;
 
 /// A hash of a stream's name and creation time, which distinguishes a recreated stream. Objects
 /// with the same tag are from the same stream. Those with another tag can be too, since some

@@ -3,17 +3,17 @@
 
 use std::sync::Arc;
 
+use jetsink_disposition::Refusal;
+use jetsink_message::record::Record;
+use jetsink_sinks_contract::RowValue;
+use jetsink_sinks_parquet::{
+    BUILTIN_COLUMNS, ParquetEncoder, ParquetField, ParquetRow, RowGroup, builtin_fields,
+    declared_fields,
+};
 use parquet::errors::Result;
 
 use super::settings::ObjectStoreSettings;
 use super::value_column::Column;
-use crate::disposition::Refusal;
-use crate::message::record::Record;
-use crate::sinks::RowValue;
-use crate::sinks::kit::parquet::{
-    BUILTIN_COLUMNS, ParquetEncoder, ParquetField, ParquetRow, RowGroup, builtin_fields,
-    declared_fields,
-};
 
 /// Makes the rows of all objects.
 pub(super) struct ObjectEncoder {

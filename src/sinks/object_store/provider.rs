@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use jetsink_base::value::Url;
+use jetsink_sinks_web::bucket::{Checksums, Connector, S3Options};
+use jetsink_sinks_web::cloud_variables;
 use object_store::ObjectStore;
 use object_store::aws::AmazonS3ConfigKey;
 use object_store::azure::AzureConfigKey;
@@ -9,9 +12,6 @@ use object_store::gcp::GoogleConfigKey;
 use object_store::path::Path;
 
 use super::settings::ObjectStoreSettings;
-use crate::base::value::Url;
-use crate::sinks::kit::bucket::{Checksums, Connector, S3Options};
-use crate::sinks::kit::cloud_variables;
 
 /// The provider that the scheme of a URL names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

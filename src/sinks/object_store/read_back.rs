@@ -4,6 +4,10 @@
 use std::sync::Arc;
 
 use futures_util::{StreamExt as _, TryStreamExt as _};
+use jetsink_delivery::BoxFuture;
+use jetsink_message::envelope::Identity;
+use jetsink_sinks_contract::{ReadBack, ReadBackError, ReadScope, RecordVisitor};
+use jetsink_sinks_kit::format::{FileFormat, TEXT_IS_NOT_READ, is_text};
 use object_store::ObjectMeta;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
@@ -11,10 +15,6 @@ use tokio::task::spawn_blocking;
 use super::download::{Download, MAX_CONCURRENT_DOWNLOADS, list_objects};
 use super::name::Name;
 use super::store::Store;
-use crate::delivery::BoxFuture;
-use crate::message::envelope::Identity;
-use crate::sinks::kit::format::{FileFormat, TEXT_IS_NOT_READ, is_text};
-use crate::sinks::{ReadBack, ReadBackError, ReadScope, RecordVisitor};
 
 /// The size of the objects in flight, in MiB. A larger object is read alone.
 const MAX_IN_FLIGHT_MIB: u8 = 24;

@@ -5,6 +5,31 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_base::reason::ReasonCode;
+use jetsink_base::secret::Secret;
+use jetsink_base::value::{ByteSize, Checks, ConfigDuration, Url};
+use jetsink_base::variable;
+use jetsink_delivery::{BoxFuture, Order, Sink};
+use jetsink_disposition::{Fault, PartialOutages, Refusal};
+use jetsink_jetstream::preflight::DestinationHistory;
+use jetsink_message::envelope::SourceNames;
+use jetsink_message::record::{PayloadMode, Record, RecordContent};
+use jetsink_sinks_contract::abilities::{Auditable, FileOutput, Tabular};
+use jetsink_sinks_contract::archive::{self, ArchiveReader};
+use jetsink_sinks_contract::deletes::DeleteHandling;
+use jetsink_sinks_contract::hazard::Hazard;
+use jetsink_sinks_contract::url::{UrlSettings, UrlSource};
+use jetsink_sinks_contract::{
+    Abilities, BatchDefaults, ColumnDifferences, DeliveryNeeds, DestinationCheck, DestinationKind,
+    ExclusiveUse, FactsContext, LateWrite, OpenError, ReadBack, ReadBackError, Sharing,
+    SinkAddress, SinkFacts, SinkInput, SinkSettings, TableOutline, TableRows, UnrecognizedContents,
+};
+use jetsink_sinks_kit::disk::{Owner, Partition, check_directory_for};
+use jetsink_sinks_kit::tls::TlsFiles;
+use jetsink_sinks_parquet::BUILTIN_COLUMNS;
+use jetsink_sinks_web::bucket::{AccessKey, AccessKeyId, SecretAccessKey};
+use jetsink_sinks_web::{cloud_variables, transport as web};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -17,33 +42,6 @@ use super::store::Store;
 use super::trial::{Access, is_new};
 use super::whole_records::BucketArchive;
 use super::{Bucket, stored_types};
-use crate::base::clock::Timestamp;
-use crate::base::reason::ReasonCode;
-use crate::base::secret::Secret;
-use crate::base::value::{ByteSize, Checks, ConfigDuration, Url};
-use crate::base::variable;
-use crate::delivery::{BoxFuture, Order, Sink};
-use crate::disposition::{Fault, PartialOutages, Refusal};
-use crate::jetstream::preflight::DestinationHistory;
-use crate::message::envelope::SourceNames;
-use crate::message::record::{PayloadMode, Record, RecordContent};
-use crate::sinks::abilities::{Auditable, FileOutput, Tabular};
-use crate::sinks::archive::ArchiveReader;
-use crate::sinks::deletes::DeleteHandling;
-use crate::sinks::hazard::Hazard;
-use crate::sinks::kit::bucket::{AccessKey, AccessKeyId, SecretAccessKey};
-use crate::sinks::kit::cloud_variables;
-use crate::sinks::kit::disk::{Owner, check_directory_for};
-use crate::sinks::kit::parquet::BUILTIN_COLUMNS;
-use crate::sinks::kit::tls::TlsFiles;
-use crate::sinks::kit::url::{UrlSettings, UrlSource};
-use crate::sinks::kit::web;
-use crate::sinks::{
-    Abilities, BatchDefaults, ColumnDifferences, DeliveryNeeds, DestinationCheck, DestinationKind,
-    ExclusiveUse, FactsContext, LateWrite, OpenError, Partition, ReadBack, ReadBackError, Sharing,
-    SinkAddress, SinkFacts, SinkInput, SinkSettings, TableOutline, TableRows, UnrecognizedContents,
-    archive,
-};
 
 /// The results of [`ObjectStoreSettings::format_name`].
 const FORMAT_NAMES: [&str; 3] = ["parquet", "raw", "ndjson"];
@@ -78,40 +76,40 @@ pub struct ObjectStoreSettings {
     /// set. This sink reads `url_file` only at startup. With `consumer.partitions`, `{partition}`
     /// in `url` is the number of the partition. Example: `"s3://events/orders"`.
     #[serde(skip_serializing_if = "Url::is_not_set")]
-    pub url: Url,
+    pub(crate) url: Url,
     #[serde(flatten)]
     pub(super) url_source: UrlSource,
     /// A local directory, instead of `url`. Only one daemon can write to it. The path can have
     /// `{instance}` and `{partition}`, as in the file sink. Example: `"/var/lib/jetsink/orders"`.
-    pub(in crate::sinks) directory: Option<PathBuf>,
+    pub(crate) directory: Option<PathBuf>,
     /// The format of the objects, which is also their extension.
     pub format: Format,
     /// What is written for a message: the `full` record, or the `raw` bytes of the payload as a
     /// line; a bucket does not take `payload`. Objects of raw payloads have `txt` instead of
     /// `ndjson` in their extension.
-    pub(in crate::sinks) record: RecordContent,
+    pub(crate) record: RecordContent,
     /// How objects are spread over directories: `none`, `subject`, `day`, or a template such as
     /// `{tokens[1]}/{timestamp:%Y-%m-%d}`.
     pub partition: Partition,
     /// The address of an S3-compatible store. Example: `"https://s3.example.com:9000"`.
-    pub endpoint: Option<Url>,
+    pub(crate) endpoint: Option<Url>,
     /// The region of the bucket. Not set: `AWS_REGION`. Example: `"eu-central-1"`.
-    pub region: Option<String>,
+    pub(crate) region: Option<String>,
     /// The access key id for S3. Not set: the `AWS_…` variables, or the machine's cloud identity.
     /// Example: `"jetsink"`.
-    pub access_key_id: Option<String>,
+    pub(crate) access_key_id: Option<String>,
     #[serde(flatten)]
     access_key_id_source: AccessKeyId,
     #[serde(flatten)]
     secret_access_key: SecretAccessKey,
     /// The proxy for requests to the store. Not set: jetsink connects directly and ignores the proxy variables of the
     /// environment. Example: `"http://proxy.example:3128"`.
-    pub proxy: Option<Url>,
+    pub(crate) proxy: Option<Url>,
     #[serde(flatten)]
     pub(super) tls: TlsFiles,
     /// How a full record holds the payload. See docs/reference/formats.md#payloads. Parquet stores
     /// each payload unchanged; there, only `json_only` has an effect: it rejects payloads that are not JSON.
-    pub payload_mode: PayloadMode,
+    pub(crate) payload_mode: PayloadMode,
     /// Additional columns of Parquet objects: a field path or expression, or a table with `from`
     /// and options. See docs/guides/object-storage.md#typed-columns.
     /// Example: `{ total = { from = "payload.order.total", type = "decimal(12,2)" } }`.
@@ -279,7 +277,7 @@ impl ObjectStoreSettings {
     }
 
     /// The format, apart from its compression.
-    pub(in crate::sinks) fn format_name(&self) -> &'static str {
+    pub(crate) fn format_name(&self) -> &'static str {
         match (self.format, self.record) {
             (Format::Parquet, _) => "parquet",
             (_, RecordContent::Raw) => "raw",
@@ -404,8 +402,8 @@ impl SinkSettings for ObjectStoreSettings {
         self.warn_of_hidden_columns(checks);
     }
 
-    fn facts(&self, _pipeline: &FactsContext<'_>) -> SinkFacts {
-        let (address, kind, sharing) = self.location();
+    fn facts(&self, pipeline: &FactsContext<'_>) -> SinkFacts {
+        let (address, kind, sharing) = self.location(pipeline);
         SinkFacts {
             destination: self.destination(),
             address,
@@ -531,7 +529,7 @@ impl ObjectStoreSettings {
             .collect()
     }
 
-    fn location(&self) -> (SinkAddress, DestinationKind, Sharing) {
+    fn location(&self, pipeline: &FactsContext<'_>) -> (SinkAddress, DestinationKind, Sharing) {
         if let Some(directory) = &self.directory {
             return (
                 SinkAddress::of_path("object_store", directory, None),
@@ -540,8 +538,9 @@ impl ObjectStoreSettings {
             );
         }
         // No lock keeps a second job with another format out of a bucket.
-        let with_format =
-            |format: &str| SinkAddress::of_server("object_store", self, format.to_owned());
+        let with_format = |format: &str| {
+            SinkAddress::of_server("object_store", self, format.to_owned(), pipeline)
+        };
         let address = with_format(self.format_name());
         let Some(url) = address.url() else {
             return (address, DestinationKind::Plain, Sharing::Shared);

@@ -1,9 +1,10 @@
 //! `--to s3://BUCKET/FOLDER`. Credentials, region and endpoint come from the provider's variables.
 //! `--to DIRECTORY --format parquet` also chooses this sink.
 
+use jetsink_base::value::InvalidValue;
+use jetsink_sinks_contract::{Address, Destination, Forms, Shorthand};
+
 use super::settings::ObjectStoreSettings;
-use crate::base::value::InvalidValue;
-use crate::sinks::{Address, Destination, Forms, Shorthand};
 
 impl Shorthand for ObjectStoreSettings {
     fn forms(&self) -> Forms {

@@ -4,6 +4,12 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use jetsink_disposition::Fault;
+use jetsink_message::envelope::SourceNames;
+use jetsink_sinks_contract::{OpenError, ReadBackError};
+use jetsink_sinks_kit::disk::DirectoryHandle;
+use jetsink_sinks_kit::disk::walk::cannot_read;
+use jetsink_sinks_web::bucket::{Checksums, demands_checksum};
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt as _, PutPayload};
 use parking_lot::Mutex;
@@ -12,12 +18,6 @@ use super::error::fault;
 use super::local::{DirectoryClient, DirectoryWriter};
 use super::provider;
 use super::settings::ObjectStoreSettings;
-use crate::disposition::Fault;
-use crate::message::envelope::SourceNames;
-use crate::sinks::kit::bucket::{Checksums, demands_checksum};
-use crate::sinks::kit::disk::DirectoryHandle;
-use crate::sinks::kit::disk::walk::cannot_read;
-use crate::sinks::{OpenError, ReadBackError};
 
 pub(super) struct Store {
     pub(super) settings: ObjectStoreSettings,

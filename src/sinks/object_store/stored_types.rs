@@ -5,6 +5,10 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
+use jetsink_base::clock::{Clock as _, SystemClock, Timestamp};
+use jetsink_sinks_contract::ColumnDifferences;
+use jetsink_sinks_contract::hazard::Hazard;
+use jetsink_sinks_parquet::{BUILTIN_COLUMNS, ParquetField, stored_type};
 use object_store::path::Path;
 use object_store::{ObjectMeta, ObjectStoreExt as _};
 use parquet::file::metadata::{ParquetMetaData, ParquetMetaDataReader};
@@ -14,10 +18,6 @@ use super::name::Name;
 use super::parquet::ObjectEncoder;
 use super::store::Store;
 use super::{Format, ObjectStoreSettings, RECENT_NANOS};
-use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::sinks::ColumnDifferences;
-use crate::sinks::hazard::Hazard;
-use crate::sinks::kit::parquet::{BUILTIN_COLUMNS, ParquetField, stored_type};
 
 /// The comparison must not delay a start or a repair for long.
 const COMPARISON_TIMEOUT: Duration = Duration::from_secs(5);
@@ -33,7 +33,7 @@ type SampledObject = (Path, ParquetMetaData);
 
 /// The columns whose types differ from those in the newest object that has them. `None` if no object
 /// has been read.
-pub(in crate::sinks) async fn changed_types(settings: &ObjectStoreSettings) -> Option<Vec<Hazard>> {
+pub(crate) async fn changed_types(settings: &ObjectStoreSettings) -> Option<Vec<Hazard>> {
     if ObjectEncoder::new(settings).configured_fields().is_empty() {
         return Some(Vec::new());
     }
@@ -49,9 +49,7 @@ pub(super) async fn changed_types_in(store: &Store) -> Option<Vec<Hazard>> {
 }
 
 /// How new objects would differ from the stored Parquet objects, as far as those can be read.
-pub(in crate::sinks) async fn column_differences(
-    settings: &ObjectStoreSettings,
-) -> ColumnDifferences {
+pub(crate) async fn column_differences(settings: &ObjectStoreSettings) -> ColumnDifferences {
     let Ok(store) = Store::open_to_read(settings) else {
         return ColumnDifferences::default();
     };

@@ -1,24 +1,26 @@
 //! The sink with a store in memory. tests/integration/sinks/object_store/ has a real one.
 
+use std::time::Duration;
+
 use futures_util::StreamExt as _;
+use jetsink_base::reason::ReasonCode;
+use jetsink_base::value::Checks;
+use jetsink_conformance::{self as conformance, Rig, write_now};
+use jetsink_message::envelope::Envelope;
+use jetsink_message::record::Record;
+use jetsink_sinks_contract::SinkSettings as _;
+use jetsink_sinks_contract::abilities::Tabular as _;
+use jetsink_sinks_contract::hazard::Hazard;
+use jetsink_sinks_kit::conformance::{EPOCH, large_message, message, messages};
+use jetsink_sinks_kit::format::FileFormat;
 use object_store::memory::InMemory;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt as _};
-use std::time::Duration;
 
 use super::parquet::ObjectEncoder;
 use super::stored_types::changed_types_in;
 use super::value_column::ColumnType;
 use super::*;
-use crate::base::reason::ReasonCode;
-use crate::base::value::Checks;
-use crate::message::envelope::Envelope;
-use crate::message::record::Record;
-use crate::sinks::SinkSettings as _;
-use crate::sinks::abilities::Tabular as _;
-use crate::sinks::hazard::Hazard;
-use crate::sinks::kit::format::FileFormat;
-use crate::testing::conformance::{self, EPOCH, Rig, large_message, message, messages, write_now};
 
 fn bucket(store: &Arc<InMemory>, settings: &str) -> Bucket {
     let settings: ObjectStoreSettings = toml::from_str(settings).unwrap();
@@ -360,7 +362,7 @@ async fn an_unreadable_object_stops_only_messages_that_it_can_have() {
     let name =
         "archive/00000000000000000009-00000000000000000001-00000000-0000000000000000.parquet";
     store.put(&name.into(), "damaged".into()).await.unwrap();
-    let now = crate::base::clock::Clock::now(&crate::base::clock::SystemClock);
+    let now = jetsink_base::clock::Clock::now(&jetsink_base::clock::SystemClock);
     let sink = bucket(&store, "partition = 'none'");
     let failed = write_now(
         &sink,

@@ -5,13 +5,13 @@
 
 use std::io;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_message::envelope::Identity;
+use jetsink_message::record::Record;
+use jetsink_sinks_kit::format::{ObjectEntry, is_text};
 use object_store::path::Path;
 
 use super::name::Name;
-use crate::base::clock::Timestamp;
-use crate::message::envelope::Identity;
-use crate::message::record::Record;
-use crate::sinks::kit::format::{ObjectEntry, is_text};
 
 /// The path of the index for the object `name`. Query engines skip names that begin with a dot.
 pub(super) fn path(directory: Path, name: Name) -> Path {

@@ -2,14 +2,15 @@
 //! if they may get and list objects.
 
 use futures_util::StreamExt as _;
+use jetsink_base::value::Url;
+use jetsink_diagnostics::{Code, Finding};
+use jetsink_disposition::Fault;
+use jetsink_sinks_web::bucket::{is_denied, one_line};
 use object_store::{Error, ObjectStore as _, ObjectStoreExt as _, PutPayload};
 
-use super::error::{fault, is_denied, one_line};
+use super::error::fault;
 use super::name::Name;
 use super::store::Store;
-use crate::base::value::Url;
-use crate::diagnostics::{Code, Finding};
-use crate::disposition::Fault;
 
 /// The object with which jetsink tests whether it can write. It stays if the key may not delete.
 /// Most tools for tables ignore a name that begins with a dot, and polars ignores an empty object.

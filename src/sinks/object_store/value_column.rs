@@ -2,25 +2,24 @@
 //! fewer values than columns with `from`. Stored objects rely on these types and conversions, so
 //! neither changes.
 
+use jetsink_base::value::DataType;
+use jetsink_disposition::Refusal;
+use jetsink_message::record::{FieldPath, JsonBody, Record};
+use jetsink_sinks_parquet::{Cell, Type};
 use jiff::civil::date;
 use jiff::fmt::temporal::Pieces;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use crate::base::value::DataType;
-use crate::disposition::Refusal;
-use crate::message::record::{FieldPath, JsonBody, Record};
-use crate::sinks::kit::parquet::{Cell, Type};
 
 /// A column that is written with `value`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Column {
     /// The field path of the value.
-    pub value: FieldPath,
+    pub(crate) value: FieldPath,
     /// The type of the column. A message with a value of another type is rejected.
     #[serde(default, rename = "type")]
-    pub kind: ColumnType,
+    pub(crate) kind: ColumnType,
 }
 
 /// The type of a column that is written with `value`.

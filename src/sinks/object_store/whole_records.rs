@@ -4,6 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, TryStreamExt as _};
+use jetsink_base::clock::Timestamp;
+use jetsink_delivery::BoxFuture;
+use jetsink_sinks_contract::ReadBackError;
+use jetsink_sinks_contract::archive::{ArchiveReader, ArchiveScope, ArchiveVisitor};
+use jetsink_sinks_kit::format::{
+    FileContent, FileFormat, TEXT_IS_NOT_READ, is_text, refuse_iceberg,
+};
 use object_store::{ObjectMeta, ObjectStore};
 use tokio::task::block_in_place;
 use tokio_util::task::AbortOnDropHandle;
@@ -12,14 +19,6 @@ use super::ObjectStoreSettings;
 use super::download::{Download, MAX_CONCURRENT_DOWNLOADS, list_objects};
 use super::name::Name;
 use super::store::Store;
-use crate::base::clock::Timestamp;
-use crate::delivery::BoxFuture;
-use crate::sinks::ReadBackError;
-use crate::sinks::archive::ArchiveReader;
-use crate::sinks::kit::format::{
-    ArchiveScope, ArchiveVisitor, FileContent, FileFormat, TEXT_IS_NOT_READ, is_text,
-    refuse_iceberg,
-};
 
 /// A larger object is downloaded into a temporary file.
 const MAX_BYTES_IN_MEMORY: u64 = 4 << 20;
@@ -27,7 +26,7 @@ const MAX_BYTES_IN_MEMORY: u64 = 4 << 20;
 const MAX_CLOCK_SKEW: Duration = Duration::from_secs(24 * 3600);
 
 /// The objects of a bucket.
-pub(in crate::sinks) struct BucketArchive {
+pub(crate) struct BucketArchive {
     store: Store,
 }
 
@@ -51,7 +50,7 @@ impl ArchiveReader for BucketArchive {
 }
 
 impl BucketArchive {
-    pub(in crate::sinks) fn open(settings: &ObjectStoreSettings) -> Result<Self, ReadBackError> {
+    pub(crate) fn open(settings: &ObjectStoreSettings) -> Result<Self, ReadBackError> {
         let store = Store::open_to_read(settings)?;
         Ok(Self { store })
     }

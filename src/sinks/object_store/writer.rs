@@ -5,22 +5,21 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use jetsink_delivery::{BoxFuture, WriteBatch};
+use jetsink_diagnostics::Detail;
+use jetsink_disposition::{Destination, Fault, Refusal};
+use jetsink_message::envelope::Identity;
+use jetsink_message::record::{Record, RecordContent};
+use jetsink_sinks_kit::driver::{Call, Grouping, Writer};
 use tokio::sync::OnceCell;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
-use super::Bucket;
 use super::dedup::{Match, ObjectSummary, WantedMessage};
 use super::format::Object;
 use super::name::Name;
 use super::settings::ObjectStoreSettings;
-use super::text_index;
-use crate::delivery::{BoxFuture, WriteBatch};
-use crate::diagnostics::Detail;
-use crate::disposition::{Destination, Fault, Refusal};
-use crate::message::envelope::Identity;
-use crate::message::record::{Record, RecordContent};
-use crate::sinks::kit::driver::{Call, Grouping, Writer};
+use super::{Bucket, text_index};
 
 /// Uploads at the same time, over all batches.
 const MAX_CONCURRENT_UPLOADS: usize = 24;
@@ -92,8 +91,7 @@ impl<'a> BatchWriter<'a> {
                 .await?;
         }
         let path = directory.join(file_name);
-        #[cfg(feature = "testing")]
-        crate::base::failpoint::hit("object_store.before_upload");
+        jetsink_base::failpoint::hit("object_store.before_upload");
         store.put(&path, bytes.into()).await?;
         self.bucket
             .dedup

@@ -3,14 +3,14 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use jetsink_message::envelope::Body;
+use jetsink_message::record::{HeaderFilter, PayloadMode, Record, RecordContent, RecordEncoder};
 
 use super::cell::{Arena, Cell};
 use super::field::{ParquetField, Type};
-use crate::message::envelope::Body;
-use crate::message::record::{HeaderFilter, PayloadMode, Record, RecordContent, RecordEncoder};
 
 /// The columns with which each Parquet object begins.
-pub(in crate::sinks) const BUILTIN_COLUMNS: [&str; 8] = [
+pub const BUILTIN_COLUMNS: [&str; 8] = [
     "stream_sequence",
     "timestamp_ns",
     "timestamp",
@@ -21,8 +21,7 @@ pub(in crate::sinks) const BUILTIN_COLUMNS: [&str; 8] = [
     "payload_base64",
 ];
 /// The columns that tell a message from all others.
-pub(in crate::sinks) const IDENTITY_COLUMNS: [&str; 3] =
-    ["stream", "stream_sequence", "timestamp_ns"];
+pub const IDENTITY_COLUMNS: [&str; 3] = ["stream", "stream_sequence", "timestamp_ns"];
 
 /// A column that holds a part of the message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,13 +44,13 @@ pub(super) enum BuiltinColumn {
 }
 
 /// Returns the fields of [`BUILTIN_COLUMNS`].
-pub(in crate::sinks) fn builtin_fields() -> Vec<ParquetField> {
+pub fn builtin_fields() -> Vec<ParquetField> {
     let field = |name: &str| BuiltinColumn::named(name).map(|builtin| builtin.field(name));
     BUILTIN_COLUMNS.into_iter().filter_map(field).collect()
 }
 
 /// Returns the column with the name of the stream.
-pub(in crate::sinks) fn stream_field() -> ParquetField {
+pub fn stream_field() -> ParquetField {
     BuiltinColumn::Stream.field("stream")
 }
 

@@ -1,12 +1,12 @@
 //! A value in the form in which Parquet stores it.
 
 use bytes::{Bytes, BytesMut};
+use jetsink_sinks_table::ColumnValue;
 use jiff::SignedDuration;
 use jiff::civil::{Date, DateTime, Time, date};
 use uuid::Uuid;
 
 use super::field::Type;
-use crate::sinks::table::ColumnValue;
 
 const EPOCH: Date = date(1970, 1, 1);
 const SECONDS_PER_DAY: i64 = 86_400;
@@ -15,7 +15,7 @@ const BLOCK_BYTES: usize = 16 << 10;
 
 /// The value of one field in one row.
 #[derive(Clone, Debug, PartialEq)]
-pub(in crate::sinks) enum Cell {
+pub enum Cell {
     Null,
     Boolean(bool),
     /// Also a date, in days since 1970.

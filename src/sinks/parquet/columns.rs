@@ -1,14 +1,15 @@
 //! Checks the setting `columns` for Parquet, and derives the fields of the schema from it.
 
+use jetsink_base::value::{Checks, DataType};
+use jetsink_sinks_contract::TableOutline;
+use jetsink_sinks_table::{DeclaredColumn, DeclaredColumns};
+
 use super::builtin::BUILTIN_COLUMNS;
 use super::field::{MAX_PRECISION, ParquetField, Type};
-use crate::base::value::{Checks, DataType};
-use crate::sinks::TableOutline;
-use crate::sinks::table::{DeclaredColumn, DeclaredColumns};
 
 /// Returns the fields for new columns. All are nullable, since a message without a required value
 /// is refused when its columns are read.
-pub(in crate::sinks) fn declared_fields(columns: &DeclaredColumns) -> Vec<ParquetField> {
+pub fn declared_fields(columns: &DeclaredColumns) -> Vec<ParquetField> {
     let field = |column: &DeclaredColumn| {
         ParquetField::optional(&column.name, Type::declared(&column.data_type()))
     };
@@ -17,11 +18,7 @@ pub(in crate::sinks) fn declared_fields(columns: &DeclaredColumns) -> Vec<Parque
 
 /// Checks the columns, and puts them into the order of the configuration file. No column can have a
 /// name of `reserved`.
-pub(in crate::sinks) fn check_columns(
-    columns: &mut DeclaredColumns,
-    reserved: &[&str],
-    checks: &mut Checks<'_>,
-) {
+pub fn check_columns(columns: &mut DeclaredColumns, reserved: &[&str], checks: &mut Checks<'_>) {
     columns.check(checks);
     for column in columns.iter() {
         let name = &column.name;
@@ -59,8 +56,8 @@ fn precision(data_type: &DataType) -> u8 {
 }
 
 /// Describes the columns for
-/// [`Tabular::outline`](crate::sinks::abilities::Tabular::outline).
-pub(in crate::sinks) fn outline(columns: &DeclaredColumns) -> TableOutline {
+/// [`Tabular::outline`](jetsink_sinks_contract::abilities::Tabular::outline).
+pub fn outline(columns: &DeclaredColumns) -> TableOutline {
     let value = |column: &DeclaredColumn| (column.name.clone(), column.from.clone());
     let options = |column: &DeclaredColumn| (column.name.clone(), column.options.clone());
     TableOutline {

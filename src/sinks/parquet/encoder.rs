@@ -5,6 +5,11 @@ use std::fmt;
 use std::io::Write;
 use std::sync::Arc;
 
+use jetsink_disposition::Refusal;
+use jetsink_message::record::payload::require_json;
+use jetsink_message::record::{HeaderFilter, PayloadMode, Record};
+use jetsink_sinks_contract::RowValue;
+use jetsink_sinks_table::{DeclaredColumns, ValueBuffer, ValueReader};
 use parquet::errors::ParquetError;
 use parquet::file::writer::SerializedFileWriter;
 
@@ -13,15 +18,10 @@ use super::cell::{Arena, Cell};
 use super::field::{ParquetField, Type};
 use super::row_group::RowGroup;
 use super::schema;
-use crate::disposition::Refusal;
-use crate::message::record::payload::require_json;
-use crate::message::record::{HeaderFilter, PayloadMode, Record};
-use crate::sinks::RowValue;
-use crate::sinks::table::{DeclaredColumns, ValueBuffer, ValueReader};
 
 /// Turns messages into rows, and rows into files, for one list of fields.
 #[derive(Debug)]
-pub(in crate::sinks) struct ParquetEncoder {
+pub struct ParquetEncoder {
     fields: Arc<[ParquetField]>,
     /// The source of each field.
     sources: Vec<ParquetFieldSource>,
@@ -44,7 +44,7 @@ enum ParquetFieldSource {
 
 /// Why the columns of a table do not fit the settings.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(in crate::sinks) enum SchemaError {
+pub enum SchemaError {
     #[error("the table has no column {column} of a type that jetsink writes")]
     NoField { column: String },
     #[error("column {column} is required, and no line of columns gives it a value")]
@@ -62,7 +62,7 @@ pub(in crate::sinks) enum SchemaError {
 
 /// The cells of one message, and buffers that the next message reuses.
 #[derive(Default)]
-pub(in crate::sinks) struct ParquetRow {
+pub struct ParquetRow {
     pub(super) cells: Vec<Cell>,
     arena: Arena,
     values: ValueBuffer,
@@ -71,12 +71,12 @@ pub(in crate::sinks) struct ParquetRow {
 
 impl ParquetRow {
     /// Returns the cells in the order of the fields.
-    pub(in crate::sinks) fn cells(&self) -> &[Cell] {
+    pub fn cells(&self) -> &[Cell] {
         &self.cells
     }
 
     /// Gives a value to a field that the encoder leaves NULL. The cell must have the field's type.
-    pub(in crate::sinks) fn set(&mut self, position: usize, cell: Cell) {
+    pub fn set(&mut self, position: usize, cell: Cell) {
         if let Some(slot) = self.cells.get_mut(position) {
             *slot = cell;
         }
@@ -96,7 +96,7 @@ impl ParquetEncoder {
     ///
     /// # Errors
     /// The fields do not fit the settings, so every message would be refused.
-    pub(in crate::sinks) fn new(
+    pub fn new(
         fields: Vec<ParquetField>,
         columns: &DeclaredColumns,
         payload_mode: PayloadMode,
@@ -134,7 +134,7 @@ impl ParquetEncoder {
 
     /// Like [`new`](Self::new), but without its checks, for fields that jetsink has derived from
     /// `columns`.
-    pub(in crate::sinks) fn for_own_schema(
+    pub fn for_own_schema(
         fields: Vec<ParquetField>,
         columns: &DeclaredColumns,
         payload_mode: PayloadMode,
@@ -165,8 +165,7 @@ impl ParquetEncoder {
     }
 
     /// For a table, which is no archive: leaves out the credential headers that are not `kept`.
-    #[cfg(feature = "iceberg")]
-    pub(in crate::sinks) fn without_credentials(mut self, kept: &[String]) -> Self {
+    pub fn without_credentials(mut self, kept: &[String]) -> Self {
         self.header_filter = HeaderFilter::keeping(kept);
         self.declared.filter_headers(self.header_filter.clone());
         self
@@ -174,17 +173,17 @@ impl ParquetEncoder {
 
     /// Leaves the fields at these positions NULL for [`ParquetRow::set`], even if a field has a
     /// built-in name such as `stream`.
-    pub(in crate::sinks) fn leave_null(&mut self, positions: std::ops::Range<usize>) {
+    pub fn leave_null(&mut self, positions: std::ops::Range<usize>) {
         if let Some(sources) = self.sources.get_mut(positions) {
             sources.fill(ParquetFieldSource::Nothing);
         }
     }
 
-    pub(in crate::sinks) fn fields(&self) -> &[ParquetField] {
+    pub fn fields(&self) -> &[ParquetField] {
         &self.fields
     }
 
-    pub(in crate::sinks) fn position(&self, name: &str) -> Option<usize> {
+    pub fn position(&self, name: &str) -> Option<usize> {
         self.fields.iter().position(|field| field.name == name)
     }
 
@@ -192,11 +191,7 @@ impl ParquetEncoder {
     ///
     /// # Errors
     /// The message cannot have a row. The refusal shows none of its values.
-    pub(in crate::sinks) fn read(
-        &self,
-        record: &Record,
-        row: &mut ParquetRow,
-    ) -> Result<(), Refusal> {
+    pub fn read(&self, record: &Record, row: &mut ParquetRow) -> Result<(), Refusal> {
         row.cells.clear();
         if self.payload_mode == PayloadMode::JsonOnly {
             require_json(record)?;
@@ -240,13 +235,13 @@ impl ParquetEncoder {
     ///
     /// # Errors
     /// As [`read`](Self::read).
-    pub(in crate::sinks) fn preview(&self, record: &Record) -> Result<Vec<RowValue>, Refusal> {
+    pub fn preview(&self, record: &Record) -> Result<Vec<RowValue>, Refusal> {
         let mut row = ParquetRow::default();
         self.read(record, &mut row)?;
         Ok(self.show(&row))
     }
 
-    pub(in crate::sinks) fn show(&self, row: &ParquetRow) -> Vec<RowValue> {
+    pub fn show(&self, row: &ParquetRow) -> Vec<RowValue> {
         let shown = |(field, cell): (&ParquetField, &Cell)| RowValue {
             column: field.name.clone(),
             column_type: Some(field.kind.to_string()),
@@ -258,12 +253,12 @@ impl ParquetEncoder {
     }
 
     /// Returns an empty row group.
-    pub(in crate::sinks) fn row_group(&self) -> RowGroup {
+    pub fn row_group(&self) -> RowGroup {
         RowGroup::new(&self.fields)
     }
 
     /// Begins a file whose rows are not known yet, for [`RowGroup::write`].
-    pub(in crate::sinks) fn writer<W: Write + Send>(
+    pub(crate) fn writer<W: Write + Send>(
         &self,
         out: W,
     ) -> Result<SerializedFileWriter<W>, ParquetError> {
@@ -287,7 +282,7 @@ impl ParquetEncoder {
     }
 
     /// Encodes these rows as a complete file. This blocks the thread.
-    pub(in crate::sinks) fn file(&self, rows: RowGroup) -> Result<Vec<u8>, ParquetError> {
+    pub fn file(&self, rows: RowGroup) -> Result<Vec<u8>, ParquetError> {
         // A buffer that grows is copied each time. Capacity that stays unused costs no memory.
         let out = Vec::with_capacity(rows.size());
         let mut writer = self.begin(out, &rows.columns_with_nan(), rows.longest_value())?;

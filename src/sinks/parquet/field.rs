@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use crate::base::value::{DataType, Digits};
-use crate::sinks::table::{ColumnType, DurationKind, Elements, IntegerRange, TimeLimits};
+use jetsink_base::value::{DataType, Digits};
+use jetsink_sinks_table::{ColumnType, DurationKind, Elements, IntegerRange, TimeLimits};
 
 /// The most digits of a decimal in Iceberg, and in most readers of Parquet.
 pub(super) const MAX_PRECISION: u8 = 38;
@@ -15,17 +15,17 @@ const DEFAULT_DIGITS: Digits = Digits {
 
 /// A column, or the element of a list.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::sinks) struct ParquetField {
-    pub(in crate::sinks) name: String,
+pub struct ParquetField {
+    pub name: String,
     /// Iceberg finds a column by this number instead of its name.
-    pub(in crate::sinks) id: Option<i32>,
-    pub(in crate::sinks) kind: Type,
-    pub(in crate::sinks) is_required: bool,
+    pub id: Option<i32>,
+    pub kind: Type,
+    pub is_required: bool,
 }
 
 /// The type of a field. Times have microseconds.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::sinks) enum Type {
+pub enum Type {
     Boolean,
     Int,
     Long,
@@ -45,7 +45,7 @@ pub(in crate::sinks) enum Type {
 }
 
 impl ParquetField {
-    pub(in crate::sinks) fn optional(name: &str, kind: Type) -> Self {
+    pub fn optional(name: &str, kind: Type) -> Self {
         Self {
             name: name.to_owned(),
             id: None,
@@ -54,7 +54,7 @@ impl ParquetField {
         }
     }
 
-    pub(in crate::sinks) fn required(name: &str, kind: Type) -> Self {
+    pub fn required(name: &str, kind: Type) -> Self {
         Self {
             is_required: true,
             ..Self::optional(name, kind)

@@ -2,6 +2,10 @@
 
 use std::io::Write;
 
+use jetsink_disposition::Refusal;
+use jetsink_message::record::{PayloadMode, Record};
+use jetsink_sinks_contract::TableOutline;
+use jetsink_sinks_table::{DeclaredColumn, DeclaredColumns};
 use parquet::errors::ParquetError;
 use parquet::file::writer::SerializedFileWriter;
 
@@ -9,16 +13,12 @@ use super::{
     ParquetEncoder, ParquetField, ParquetRow, RowGroup, builtin_fields, declared_fields,
     stream_field,
 };
-use crate::disposition::Refusal;
-use crate::message::record::{PayloadMode, Record};
-use crate::sinks::TableOutline;
-use crate::sinks::table::{DeclaredColumn, DeclaredColumns};
 
 /// A row group is written when its rows take this much memory.
 const ROW_GROUP_BYTES: usize = 16 << 20;
 
 /// Writes a file with the built-in columns, then `stream`, then the declared columns.
-pub(crate) struct ParquetFile<W: Write + Send> {
+pub struct ParquetFile<W: Write + Send> {
     encoder: ParquetEncoder,
     row: ParquetRow,
     rows: RowGroup,
@@ -27,7 +27,7 @@ pub(crate) struct ParquetFile<W: Write + Send> {
 
 /// The reason why the file cannot be written.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ParquetFileError {
+pub enum ParquetFileError {
     #[error("the sink has the setting rows, and a Parquet file has one row for each message")]
     Items,
     #[error("a Parquet file has a column {0} of its own; give your column another name")]
@@ -48,7 +48,7 @@ impl From<ParquetError> for ParquetFileError {
 
 impl<W: Write + Send> ParquetFile<W> {
     /// Begins a file that also has the columns of this table.
-    pub(crate) fn new(out: W, table: Option<&TableOutline>) -> Result<Self, ParquetFileError> {
+    pub fn new(out: W, table: Option<&TableOutline>) -> Result<Self, ParquetFileError> {
         let mut fields = builtin_fields();
         fields.push(stream_field());
         let columns = match table {
@@ -67,10 +67,7 @@ impl<W: Write + Send> ParquetFile<W> {
 
     /// Adds a message. The inner error refuses only this message, and the outer error ends the
     /// file. Blocks the thread while it writes a full row group.
-    pub(crate) fn write(
-        &mut self,
-        record: &Record,
-    ) -> Result<Result<(), Refusal>, ParquetFileError> {
+    pub fn write(&mut self, record: &Record) -> Result<Result<(), Refusal>, ParquetFileError> {
         if let Err(refusal) = self.encoder.read(record, &mut self.row) {
             return Ok(Err(refusal));
         }
@@ -83,7 +80,7 @@ impl<W: Write + Send> ParquetFile<W> {
     }
 
     /// Writes the last rows and the footer. Blocks.
-    pub(crate) fn finish(mut self) -> Result<W, ParquetFileError> {
+    pub fn finish(mut self) -> Result<W, ParquetFileError> {
         if !self.rows.is_empty() {
             self.rows.write(&mut self.writer)?;
         }
@@ -120,11 +117,11 @@ fn additional_columns(
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;
+    use jetsink_message::envelope::builder::envelope;
     use parquet::file::reader::{FileReader as _, SerializedFileReader};
 
     use super::*;
-    use crate::sinks::kit::parquet::outline;
-    use crate::testing::builders::envelope;
+    use crate::outline;
 
     fn file(columns: &str) -> Result<ParquetFile<Vec<u8>>, ParquetFileError> {
         let table = outline(&toml::from_str(columns).unwrap());

@@ -18,7 +18,7 @@ use super::field::{ParquetField, Type};
 use super::schema::StorageType;
 
 /// The rows for one row group of a file.
-pub(in crate::sinks) struct RowGroup {
+pub struct RowGroup {
     fields: Arc<[ParquetField]>,
     /// The column chunk of each field.
     chunks: Vec<ColumnChunk>,
@@ -27,10 +27,10 @@ pub(in crate::sinks) struct RowGroup {
 
 /// The statistics of one column, for the metadata of an Iceberg table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::sinks) struct ColumnMetrics {
-    pub(in crate::sinks) nulls: u64,
+pub struct ColumnMetrics {
+    pub nulls: u64,
     /// The lowest and the highest value. Only for integers, dates and times.
-    pub(in crate::sinks) bounds: Option<(i64, i64)>,
+    pub bounds: Option<(i64, i64)>,
 }
 
 /// The values of one column.
@@ -81,7 +81,7 @@ impl RowGroup {
     }
 
     /// Moves the cells out of a row that the same encoder has read.
-    pub(in crate::sinks) fn push(&mut self, row: &mut ParquetRow) {
+    pub fn push(&mut self, row: &mut ParquetRow) {
         let columns = self.chunks.iter_mut().zip(self.fields.iter());
         for ((chunk, field), cell) in columns.zip(row.cells.drain(..)) {
             chunk.null_rows += u64::from(matches!(cell, Cell::Null));
@@ -90,16 +90,16 @@ impl RowGroup {
         self.rows += 1;
     }
 
-    pub(in crate::sinks) const fn len(&self) -> usize {
+    pub const fn len(&self) -> usize {
         self.rows
     }
 
-    pub(in crate::sinks) const fn is_empty(&self) -> bool {
+    pub const fn is_empty(&self) -> bool {
         self.rows == 0
     }
 
     /// Returns the memory that the rows take, in bytes.
-    pub(in crate::sinks) fn size(&self) -> usize {
+    pub(crate) fn size(&self) -> usize {
         self.chunks.iter().map(|chunk| chunk.size).sum()
     }
 
@@ -116,7 +116,7 @@ impl RowGroup {
     }
 
     /// Returns the statistics of each column, in the order of the fields.
-    pub(in crate::sinks) fn metrics(&self) -> Vec<ColumnMetrics> {
+    pub fn metrics(&self) -> Vec<ColumnMetrics> {
         let metrics = |(chunk, field): (&ColumnChunk, &ParquetField)| ColumnMetrics {
             nulls: chunk.null_rows,
             bounds: match (&chunk.values, &field.kind) {
@@ -143,7 +143,7 @@ impl RowGroup {
     }
 
     /// Appends the rows to a file of the same encoder. Blocks.
-    pub(in crate::sinks) fn write<W: Write + Send>(
+    pub(crate) fn write<W: Write + Send>(
         self,
         file: &mut SerializedFileWriter<W>,
     ) -> Result<(), ParquetError> {

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use jetsink_base::value::Digits;
 use parquet::basic::{
     Compression, LogicalType, Repetition, TimeUnit, Type as PhysicalType, ZstdLevel,
 };
@@ -13,7 +14,6 @@ use parquet::file::properties::{
 use parquet::schema::types::{Type as Node, TypePtr};
 
 use super::field::{ParquetField, Type};
-use crate::base::value::Digits;
 
 /// The bytes of a UUID, and of the largest decimal.
 const MAX_FIXED_WIDTH: u8 = 16;
@@ -135,7 +135,7 @@ fn logical_type(kind: &Type) -> Option<LogicalType> {
 
 /// Returns the type of a column in an existing file. `None` for a type that no configured column
 /// can have.
-pub(in crate::sinks) fn stored_type(column: &Node) -> Option<Type> {
+pub fn stored_type(column: &Node) -> Option<Type> {
     let logical = column.get_basic_info().logical_type_ref();
     if column.is_group() {
         let items = column.get_fields().first()?;

@@ -2,15 +2,15 @@
 //! independent readers.
 
 use bytes::Bytes;
+use jetsink_base::reason::ReasonCode;
+use jetsink_base::value::{Checks, Digits};
+use jetsink_disposition::Refusal;
+use jetsink_message::envelope::builder::envelope;
+use jetsink_message::record::{PayloadMode, Record};
+use jetsink_sinks_table::DeclaredColumns;
 use parquet::file::reader::{FileReader as _, SerializedFileReader};
 
 use super::*;
-use crate::base::reason::ReasonCode;
-use crate::base::value::{Checks, Digits};
-use crate::disposition::Refusal;
-use crate::message::record::{PayloadMode, Record};
-use crate::sinks::table::DeclaredColumns;
-use crate::testing::builders::envelope;
 
 fn columns(text: &str) -> DeclaredColumns {
     toml::from_str(text).unwrap()

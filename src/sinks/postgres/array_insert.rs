@@ -6,11 +6,11 @@ use std::fmt;
 use std::ops::Range;
 
 use bytes::{BufMut as _, BytesMut};
+use jetsink_disposition::Refusal;
+use jetsink_sinks_table::{BatchRows, ColumnValue, RowConverter, TableLayout, literal, qualified};
 use tokio_postgres::types::{IsNull, ToSql, Type, to_sql_checked};
 
 use super::copy_text::write_input_text;
-use crate::disposition::Refusal;
-use crate::sinks::table::{BatchRows, ColumnValue, RowConverter, TableLayout, literal, qualified};
 
 /// A statement gets about this many bytes. The server is slower with much larger arrays.
 const STATEMENT_BYTES: usize = 256 << 10;

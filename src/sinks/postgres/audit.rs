@@ -4,6 +4,12 @@ use std::pin::pin;
 
 use async_trait::async_trait;
 use futures_util::TryStreamExt as _;
+use jetsink_disposition::Fault;
+use jetsink_sinks_contract::ReadBackError;
+use jetsink_sinks_table::{
+    AuditConnection, RowVisitor, TableLayout, TableSchema, TableSettings, Update, next_in_time,
+    qualified,
+};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Error, SimpleQueryMessage};
 use tokio_util::task::AbortOnDropHandle;
@@ -15,12 +21,6 @@ use super::error::{Classifier, cannot_use};
 use super::query::query;
 use super::schema::Schema;
 use super::session::InsertMethod;
-use crate::disposition::Fault;
-use crate::sinks::ReadBackError;
-use crate::sinks::table::{
-    AuditConnection, RowVisitor, TableLayout, TableSchema, TableSettings, Update, next_in_time,
-    qualified,
-};
 
 /// Limits the wait for a locked row, during which the transaction's other rows block the daemon.
 const LOCK_TIMEOUT: &str = "SET LOCAL lock_timeout = '10s'";

@@ -6,6 +6,11 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::poll_fn;
+use jetsink_base::error::chain;
+use jetsink_base::tls::VerifyMode;
+use jetsink_diagnostics::Detail;
+use jetsink_sinks_contract::sql::failure::{SqlFailure, SqlFailureCause};
+use jetsink_sinks_contract::url::UrlSettings as _;
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 use tokio_postgres::config::{Host, LoadBalanceHosts, SslNegotiation};
@@ -17,11 +22,6 @@ use super::error::{cause_of_refusal, why_not_connected};
 use super::server::{Endpoint, Server};
 use super::ssl_mode::Variables;
 use super::{PostgresSettings, password};
-use crate::base::error::chain;
-use crate::diagnostics::Detail;
-use crate::sinks::kit::tls::VerifyMode;
-use crate::sinks::kit::url::UrlSettings as _;
-use crate::sinks::table::sql_failure::{SqlFailure, SqlFailureCause};
 
 /// A client, and the task that serves its socket.
 pub(super) type Connection = (Client, AbortOnDropHandle<()>);
@@ -154,7 +154,10 @@ async fn address_configs(
 
 #[cfg(test)]
 mod tests {
-    use super::SqlFailureCause::{ConnectionLimit, Login, MissingSecret, Unclassified};
+    use jetsink_sinks_contract::sql::failure::SqlFailureCause::{
+        ConnectionLimit, Login, MissingSecret, Unclassified,
+    };
+
     use super::*;
 
     #[test]

@@ -1,13 +1,13 @@
 //! Reads the limits on connections of the server, the role and the database.
 
+use jetsink_sinks_contract::sql::connection_limits::{ConnectionLimit, ServerLimits};
+use jetsink_sinks_contract::sql::failure::SqlFailure;
 use tokio::time::Instant;
 
 use super::PostgresSettings;
 use super::connect::connect;
 use super::error::cannot_use;
 use super::query::rows;
-use crate::sinks::table::connection_limits::{ConnectionLimit, ServerLimits};
-use crate::sinks::table::sql_failure::SqlFailure;
 
 /// The id of the session's process, and its age in seconds.
 const PROCESS: &str = "SELECT pid, extract(epoch FROM clock_timestamp() - backend_start) \

@@ -3,10 +3,9 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-
-use crate::base::json;
-use crate::disposition::Refusal;
-use crate::sinks::table::{BatchRows, ColumnValue, RowConverter};
+use jetsink_base::json;
+use jetsink_disposition::Refusal;
+use jetsink_sinks_table::{BatchRows, ColumnValue, RowConverter};
 
 /// Lines are sent in chunks of about this size, so that the server stores one while jetsink
 /// converts the next.

@@ -2,16 +2,17 @@
 
 use std::time::Duration;
 
+use jetsink_sinks_sql_text::Grammar;
+use jetsink_sinks_table::Dependence::{Certain, Reader};
+use jetsink_sinks_table::{
+    Dialect, KeySyntax, LedgerDialect, PADDED_NUMBER, PayloadSyntax, Repertoire, Replacement,
+    RetypedColumn, Syntax, TextRules, TimePrecision, number_pattern, qualified,
+};
+
 use super::copy_text::text_literal;
 use super::ledger::replica::select_features;
 use super::payload;
 use super::types::{column_type, sql_type};
-use crate::sinks::table::Dependence::{Certain, Reader};
-use crate::sinks::table::sql_text::Grammar;
-use crate::sinks::table::{
-    Dialect, KeySyntax, LedgerDialect, PADDED_NUMBER, PayloadSyntax, Repertoire, Replacement,
-    RetypedColumn, Syntax, TextRules, TimePrecision, number_pattern, qualified,
-};
 
 pub(super) const DIALECT: Dialect<'_> = Dialect {
     number: "bigint",

@@ -2,23 +2,22 @@
 //! or should the write be repeated? The server's texts can quote values of a row, so jetsink shows
 //! none of them.
 
+use jetsink_base::secret::REDACTED;
+use jetsink_diagnostics::{Detail, KnownCause};
+use jetsink_disposition::{Fault, Refusal};
+use jetsink_sinks_contract::sql::failure::{SqlFailure, SqlFailureCause};
+use jetsink_sinks_contract::url::UrlSettings as _;
+use jetsink_sinks_table::ledger::{Execution, SavepointFailure};
+use jetsink_sinks_table::{ColumnValue, TableLayout};
 use serde::Deserialize;
-use tokio_postgres::Config;
-use tokio_postgres::Error;
 use tokio_postgres::error::{DbError, SqlState};
+use tokio_postgres::{Config, Error};
 
 use super::PostgresSettings;
 use super::parts::PARTS_TABLE;
 use super::session::InsertMethod;
 use super::stage::STAGE;
 use super::types::max_length;
-use crate::base::secret::REDACTED;
-use crate::diagnostics::{Detail, KnownCause};
-use crate::disposition::{Fault, Refusal};
-use crate::sinks::kit::url::UrlSettings as _;
-use crate::sinks::table::ledger::{Execution, SavepointFailure};
-use crate::sinks::table::sql_failure::{SqlFailure, SqlFailureCause};
-use crate::sinks::table::{ColumnValue, TableLayout};
 
 /// Why a transaction failed. It has stored nothing, but a write that commits in parts keeps its
 /// earlier parts.

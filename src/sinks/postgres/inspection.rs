@@ -1,5 +1,9 @@
 //! The statements that inspect and prepare a table.
 
+use jetsink_diagnostics::Finding;
+use jetsink_sinks_contract::sql::failure::SqlFailure;
+use jetsink_sinks_table::lifecycle::TableInspector;
+use jetsink_sinks_table::{SqlSettings, TableLayout, TableSchema, quoted};
 use tokio_postgres::{Client, Error};
 
 use super::PostgresSettings;
@@ -8,10 +12,6 @@ use super::error::cannot_use;
 use super::query::rows;
 use super::schema::Schema;
 use super::session::set_lock_timeout;
-use crate::diagnostics::Finding;
-use crate::sinks::table::lifecycle::TableInspector;
-use crate::sinks::table::sql_failure::SqlFailure;
-use crate::sinks::table::{SqlSettings, TableLayout, TableSchema, quoted};
 
 /// The table of the settings, as the server has it now.
 pub(super) struct Inspection<'a> {

@@ -38,24 +38,23 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::TryFutureExt as _;
+use jetsink_disposition::Fault;
+use jetsink_sinks_contract::sql::failure::SqlFailure;
+use jetsink_sinks_kit::driver::Call;
+use jetsink_sinks_table::locks::LockContention;
+use jetsink_sinks_table::optimistic::{OptimisticInserts, WaitingBatches};
+use jetsink_sinks_table::{
+    BatchRows, Database, InsertLimit, IntegerRows, Literals, RowVersion, SessionSlot,
+    StoredMessage, TableLayout, TestRow, qualified,
+};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::warn;
 
-pub use settings::PostgresSettings;
-
 use self::connect::Connection;
 use self::error::Failure;
 use self::session::{InsertMethod, Progress, Session};
-use crate::disposition::Fault;
-use crate::sinks::kit::driver::Call;
-use crate::sinks::table::locks::LockContention;
-use crate::sinks::table::optimistic::{OptimisticInserts, WaitingBatches};
-use crate::sinks::table::sql_failure::SqlFailure;
-use crate::sinks::table::{
-    BatchRows, Database, InsertLimit, IntegerRows, Literals, RowVersion, SessionSlot,
-    StoredMessage, TableLayout, TestRow, qualified,
-};
+pub use settings::PostgresSettings;
 
 /// How often a write is repeated because another program behind the same pooler has used the name
 /// of its prepared statement.

@@ -2,11 +2,11 @@
 
 use std::path::PathBuf;
 
+use jetsink_base::value::InvalidValue;
+use jetsink_sinks_kit::tls::TlsFiles;
 use percent_encoding::percent_decode_str;
 
 use super::ssl_mode::Mode;
-use crate::base::value::InvalidValue;
-use crate::sinks::kit::tls::TlsFiles;
 
 /// The options that the client library reads.
 const LIBRARY_OPTIONS: [&str; 14] = [
@@ -117,7 +117,7 @@ fn set_file(
     option: &str,
     key: &str,
 ) -> Result<(), InvalidValue> {
-    let path = crate::base::input::expand_home(path.as_ref()).into_owned();
+    let path = jetsink_base::input::expand_home(path.as_ref()).into_owned();
     if file
         .replace(path.clone())
         .is_some_and(|other| other != path)

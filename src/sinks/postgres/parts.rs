@@ -4,12 +4,12 @@
 //! Each attempt is a subtransaction, of which a transaction should have few. So a batch takes
 //! several steps, and each step is a transaction and one round trip.
 
+use jetsink_sinks_table::{TableLayout, TableSchema};
 use serde::Deserialize;
 
 use super::copy_text::text_literal;
 use super::error::RowError;
 use super::stage::{NUMBER_COLUMNS, insert, no_rows};
-use crate::sinks::table::{TableLayout, TableSchema};
 
 /// The temporary table. Its rows must outlast a commit, so each batch creates and drops it.
 pub(super) const PARTS_TABLE: &str = "jetsink_parts";

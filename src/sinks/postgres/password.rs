@@ -3,13 +3,13 @@
 
 use std::path::PathBuf;
 
+use jetsink_base::input::Input;
+use jetsink_base::variable;
 use tokio_postgres::Config;
 use tokio_postgres::config::Host;
 use zeroize::Zeroizing;
 
 use super::server::Endpoint;
-use crate::base::input::Input;
-use crate::base::variable;
 
 /// A file that cannot be read gives no password: the server may need none, and otherwise its
 /// refusal says so.
@@ -22,7 +22,7 @@ pub(super) fn of_environment(config: &Config, endpoint: &Endpoint) -> Option<Zer
             .as_deref()
             .unwrap_or("~/.pgpass"),
     );
-    let file = Input::File(&crate::base::input::expand_home(&path))
+    let file = Input::File(&jetsink_base::input::expand_home(&path))
         .secret()
         .ok()?;
     let host = match &endpoint.host {

@@ -2,9 +2,9 @@
 //! the session's time zone. A value that does not fit gives NULL, since a failed cast would end the
 //! whole `UPDATE`.
 
-use crate::base::time::Unit;
-use crate::base::value::DataType;
-use crate::sinks::table::{ColumnOptions, literal};
+use jetsink_base::time::Unit;
+use jetsink_base::value::{ColumnOptions, DataType};
+use jetsink_sinks_table::literal;
 
 const DATE: &str = "(?!0000)[0-9]{4}-(0[1-9]|1[0-2])-(0[1-9]|[12][0-9]|3[01])";
 const TIME_WITH_ZONE: &str = "[T ]([01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9]([.][0-9]{1,9})?(Z|[+-](0[0-9]|1[0-5]):[0-5][0-9])";

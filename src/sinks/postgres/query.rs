@@ -3,9 +3,8 @@
 use std::pin::pin;
 
 use futures_util::StreamExt as _;
+use jetsink_sinks_table::IntegerRows;
 use tokio_postgres::{Client, Error, SimpleQueryMessage};
-
-use crate::sinks::table::IntegerRows;
 
 /// The responses to the statements of one request.
 #[derive(Default)]

@@ -2,17 +2,17 @@
 
 use std::collections::HashMap;
 
+use jetsink_diagnostics::{Code, Finding};
+use jetsink_sinks_table::{
+    NormalForm, TableColumn, TableLayout, TableProblem, TableSchema, literal, nullable_warning,
+    qualified, quoted,
+};
 use tokio_postgres::{Client, Error};
 
 use super::array_insert::casts_query;
 use super::dialect::DIALECT;
 use super::query::rows;
 use super::types::column_type;
-use crate::diagnostics::{Code, Finding};
-use crate::sinks::table::{
-    NormalForm, TableColumn, TableLayout, TableProblem, TableSchema, literal, nullable_warning,
-    qualified, quoted,
-};
 
 /// The table, and what the user may do with it.
 #[derive(Debug, Default)]

@@ -8,12 +8,12 @@
 //! A message has one row, or one row for each *item* of an array. In the stage, `jetsink_message`
 //! numbers the messages and `jetsink_line` the rows. One bad row removes its whole message.
 
+use jetsink_sinks_table::TableLayout;
 use tokio_postgres::{Client, Error};
 
 use super::copy_text::text_literal;
 use super::error::RowError;
 use super::query::rows;
-use crate::sinks::table::TableLayout;
 
 // The SQLSTATEs that the insert would report.
 const NOT_NULL_VIOLATION: &str = "23502";

@@ -3,15 +3,16 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
+use jetsink_base::tls::VerifyMode;
+use jetsink_base::value::{InvalidValue, PostgresUrl, Url};
+use jetsink_base::variable;
+use jetsink_sinks_kit::tls::TlsFiles;
 use tokio_postgres::Config;
 use tokio_postgres::config::{Host, SslMode, TargetSessionAttrs};
 
 use super::ignored_variables;
 use super::options::Options;
 use super::ssl_mode::{self, Variables};
-use crate::base::value::{InvalidValue, PostgresUrl, Url};
-use crate::base::variable;
-use crate::sinks::kit::tls::{TlsFiles, VerifyMode};
 
 const EXAMPLE: &str = "write it like \"postgres://user@host:5432/database\"";
 const DEFAULT_PORT: u16 = 5432;

@@ -1,6 +1,21 @@
 //! Settings of the postgres sink.
 
 use async_trait::async_trait;
+use jetsink_base::value::{Checks, Password, Url};
+use jetsink_delivery::BacklogStrategy;
+use jetsink_sinks_contract::outline::DecimalStorage;
+use jetsink_sinks_contract::sql::connection_limits::ServerLimits;
+use jetsink_sinks_contract::sql::failure::SqlFailure;
+use jetsink_sinks_contract::url::{UrlSettings, UrlSource};
+use jetsink_sinks_contract::{
+    BatchDefaults, ColumnLimits, DestinationCheck, FactsContext, ReadBackError, SinkAddress,
+};
+use jetsink_sinks_kit::tls::TlsFiles;
+use jetsink_sinks_table::checked::TableCheck;
+use jetsink_sinks_table::ledger::{ConnectionPurpose, LedgerConnection};
+use jetsink_sinks_table::{
+    AuditConnection, Database, Dialect, SqlSettings, SqlSinkProfile, TableSettings, lifecycle,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -12,19 +27,6 @@ use super::inspection::Inspection;
 use super::ledger::PostgresLedger;
 use super::server::Server;
 use super::ssl_mode::Variables;
-use crate::base::value::{Checks, Password, Url};
-use crate::delivery::BacklogStrategy;
-use crate::sinks::kit::tls::TlsFiles;
-use crate::sinks::kit::url::{UrlSettings, UrlSource};
-use crate::sinks::table::checked::TableCheck;
-use crate::sinks::table::connection_limits::ServerLimits;
-use crate::sinks::table::ledger::{ConnectionPurpose, LedgerConnection};
-use crate::sinks::table::outline::DecimalStorage;
-use crate::sinks::table::sql_failure::SqlFailure;
-use crate::sinks::table::{
-    AuditConnection, Database, Dialect, SqlSettings, SqlSinkProfile, TableSettings, lifecycle,
-};
-use crate::sinks::{BatchDefaults, ColumnLimits, DestinationCheck, ReadBackError, SinkAddress};
 
 /// Writes each message as a row of a PostgreSQL table. See docs/guides/databases.md#postgresql.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -35,7 +37,7 @@ pub struct PostgresSettings {
     /// Required, unless `url_file`, `url_env` or `url_credential` is set.
     /// Example: `"postgres://jetsink@db.example:5432/app?sslmode=verify-full"`.
     #[serde(skip_serializing_if = "Url::is_not_set")]
-    pub url: Url,
+    pub(crate) url: Url,
     #[serde(flatten)]
     pub(super) url_source: UrlSource,
     #[serde(flatten)]
@@ -128,8 +130,8 @@ impl SqlSettings for PostgresSettings {
         self.tls.check(checks);
     }
 
-    fn address(&self) -> SinkAddress {
-        SinkAddress::of_server("postgres", self, self.table.shown_name().clone())
+    fn address(&self, pipeline: &FactsContext<'_>) -> SinkAddress {
+        SinkAddress::of_server("postgres", self, self.table.shown_name().clone(), pipeline)
     }
 
     fn location(&self) -> String {

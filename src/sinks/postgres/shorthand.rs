@@ -1,10 +1,10 @@
 //! `--to postgres://USER@HOST/DATABASE`.
 
+use jetsink_base::value::{InvalidValue, PostgresUrl};
+use jetsink_sinks_contract::{Address, Destination, Forms, Shorthand};
 use percent_encoding::percent_decode_str;
 
 use super::settings::PostgresSettings;
-use crate::base::value::{InvalidValue, PostgresUrl};
-use crate::sinks::{Address, Destination, Forms, Shorthand};
 
 /// The options of a URL that can lead to another table.
 const LOCATION_OPTIONS: [&str; 5] = ["host", "hostaddr", "port", "dbname", "options"];

@@ -3,12 +3,12 @@
 
 use std::net::IpAddr;
 
+use jetsink_base::tls::VerifyMode;
+use jetsink_base::value::address::is_loopback;
+use jetsink_base::variable;
+use jetsink_sinks_kit::tls::TlsFiles;
 use tokio_postgres::Config;
 use tokio_postgres::config::{ChannelBinding, Host, SslNegotiation};
-
-use crate::base::value::address::is_loopback;
-use crate::base::variable;
-use crate::sinks::kit::tls::{TlsFiles, VerifyMode};
 
 const MODE_VARIABLE: &str = "PGSSLMODE";
 
@@ -138,7 +138,7 @@ fn is_this_machine(host: &Host) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sinks::postgres::server::Server;
+    use crate::server::Server;
 
     /// The proof, and how many warnings there are.
     fn choice(url: &str, files: &TlsFiles, variable: Option<&str>) -> (Option<VerifyMode>, usize) {

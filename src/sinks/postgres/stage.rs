@@ -1,10 +1,10 @@
 //! The SQL for the stage, a temporary table. `COPY` cannot skip or replace existing rows, so a
 //! batch is copied there first, and then inserted into the real table with `ON CONFLICT`.
 
+use jetsink_sinks_table::{TableLayout, TableSchema, list, quoted};
 use sha2::{Digest as _, Sha256};
 
 use super::dialect::DIALECT;
-use crate::sinks::table::{TableLayout, TableSchema, list, quoted};
 
 /// The name of the staged rows within a statement, and the beginning of their table's name.
 pub(super) const STAGE: &str = "jetsink_rows";

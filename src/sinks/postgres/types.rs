@@ -1,7 +1,7 @@
 //! PostgreSQL's names for types.
 
-use crate::base::value::{DataType, Digits};
-use crate::sinks::table::{
+use jetsink_base::value::{DataType, Digits};
+use jetsink_sinks_table::{
     ColumnType, DurationKind, Elements, IntegerRange, TimeLimits, TimeReader,
 };
 

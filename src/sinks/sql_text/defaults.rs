@@ -11,7 +11,7 @@ const VOLATILE_PREFIXES: [&str; 3] = ["current_", "localtime", "session_user"];
 /// the server has quoted. An `INSERT … SELECT` cannot read the columns of its new row.
 ///
 /// `value_of` gets a name and the depth for further defaults, and returns `None` to keep the name.
-pub(crate) fn with_column_values(
+pub fn with_column_values(
     default: &str,
     depth: usize,
     mut value_of: impl FnMut(&str, usize) -> Option<String>,
@@ -35,7 +35,7 @@ pub(crate) fn with_column_values(
 }
 
 /// Returns whether a default can give each row another value.
-pub(crate) fn calls_function(default: &str, grammar: Grammar) -> bool {
+pub fn calls_function(default: &str, grammar: Grammar) -> bool {
     let default = default.to_lowercase();
     let words = grammar.words(&default);
     let is_word = |word: &&&str| word.bytes().all(is_in_word);

@@ -3,14 +3,14 @@
 
 /// The database whose SQL a statement is written in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Grammar {
+pub enum Grammar {
     Postgres,
     Mysql,
     Sqlite,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::sinks) enum SqlToken {
+pub enum SqlToken {
     /// White space or a comment.
     Blank,
     /// A named parameter, such as `:id`.
@@ -23,11 +23,11 @@ pub(in crate::sinks) enum SqlToken {
 
 /// A string, a quoted name or a comment has no end.
 #[derive(Debug)]
-pub(in crate::sinks) struct UnterminatedToken;
+pub struct UnterminatedToken;
 
 impl Grammar {
     /// Returns the grammar of the sink of this name. `None` if that sink takes no statements.
-    pub(crate) fn of_sink(name: &str) -> Option<Self> {
+    pub fn of_sink(name: &str) -> Option<Self> {
         match name {
             "postgres" => Some(Self::Postgres),
             "mysql" => Some(Self::Mysql),
@@ -37,7 +37,7 @@ impl Grammar {
     }
 
     /// Returns the tokens without blanks and comments, up to any token that has no end.
-    pub(in crate::sinks) fn words(self, sql: &str) -> Vec<&str> {
+    pub fn words(self, sql: &str) -> Vec<&str> {
         let tokens = self.tokens(sql).map_while(Result::ok);
         let kept = tokens.filter(|(token, _)| *token != SqlToken::Blank);
         kept.map(|(_, text)| text).collect()
@@ -45,20 +45,20 @@ impl Grammar {
 
     /// Returns how often the SQL has this name, in any case, with or without quotes. `None` if the
     /// SQL is empty, or has a token without an end.
-    pub(in crate::sinks) fn count_name(self, sql: &str, name: &str) -> Option<usize> {
+    pub fn count_name(self, sql: &str, name: &str) -> Option<usize> {
         let tokens: Vec<_> = self.tokens(sql).collect::<Result<_, _>>().ok()?;
         let names = tokens.iter().filter(|(_, text)| is_name(text, name));
         (!tokens.is_empty()).then(|| names.count())
     }
 
     /// Returns the last part of a qualified name, without its quotes.
-    pub(in crate::sinks) fn last_name(self, qualified: &str) -> Option<String> {
+    pub fn last_name(self, qualified: &str) -> Option<String> {
         let last = self.words(qualified).pop()?;
         Some(quoted_name(last).unwrap_or_else(|| last.to_owned()))
     }
 
     /// Returns the placeholder with this number, from 1.
-    pub(in crate::sinks) fn placeholder(self, number: usize) -> String {
+    pub fn placeholder(self, number: usize) -> String {
         match self {
             Self::Postgres => format!("${number}"),
             Self::Mysql | Self::Sqlite => "?".to_owned(),
@@ -66,7 +66,7 @@ impl Grammar {
     }
 
     /// Yields the kind and the text of each token. An error is the last item.
-    pub(in crate::sinks) fn tokens(
+    pub fn tokens(
         self,
         sql: &str,
     ) -> impl Iterator<Item = Result<(SqlToken, &str), UnterminatedToken>> {
@@ -121,12 +121,12 @@ impl Grammar {
     }
 }
 
-pub(in crate::sinks) const fn is_in_word(byte: u8) -> bool {
+pub const fn is_in_word(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'$') || !byte.is_ascii()
 }
 
 /// Returns the name within the quotes of a token. `None` if the token is no quoted name.
-pub(in crate::sinks) fn quoted_name(token: &str) -> Option<String> {
+pub fn quoted_name(token: &str) -> Option<String> {
     let within = |(open, close): (&str, &str)| {
         let name = token.strip_prefix(open)?.strip_suffix(close)?;
         Some(name.replace(&close.repeat(2), close))

@@ -12,7 +12,7 @@ const CLOCKS: [&str; 2] = ["now", "current_timestamp"];
 impl Grammar {
     /// Returns whether the statement can undo the changes of newer messages, if it runs after them.
     /// With `must_match`, a query is known to be only a test.
-    pub(in crate::sinks) fn can_set_rows_back(self, sql: &str, must_match: bool) -> bool {
+    pub fn can_set_rows_back(self, sql: &str, must_match: bool) -> bool {
         let words = self.words(sql);
         let mut has_known_effect = must_match;
         let mut previous = "";

@@ -15,8 +15,8 @@ mod late_messages;
 mod statement;
 mod stores;
 
-pub(crate) use self::defaults::{calls_function, with_column_values};
-pub(crate) use self::grammar::Grammar;
-pub(in crate::sinks) use self::grammar::{SqlToken, UnterminatedToken, is_in_word, quoted_name};
-pub(crate) use self::statement::WrittenStatement;
-pub(in crate::sinks) use self::stores::StoreTarget;
+pub use self::defaults::{calls_function, with_column_values};
+pub use self::grammar::Grammar;
+pub use self::grammar::{SqlToken, UnterminatedToken, is_in_word, quoted_name};
+pub use self::statement::WrittenStatement;
+pub use self::stores::StoreTarget;

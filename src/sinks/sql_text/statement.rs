@@ -4,43 +4,43 @@ use super::grammar::{Grammar, is_name, quoted_name};
 
 /// A statement of the setting `sql`, without its blanks and comments.
 #[derive(Debug)]
-pub(crate) struct WrittenStatement<'a>(Vec<&'a str>);
+pub struct WrittenStatement<'a>(Vec<&'a str>);
 
 impl<'a> WrittenStatement<'a> {
-    pub(crate) fn new(sql: &'a str, grammar: Grammar) -> Self {
+    pub fn new(sql: &'a str, grammar: Grammar) -> Self {
         Self(grammar.words(sql))
     }
 
     /// Whether it begins with `INSERT INTO` and this table, in any schema.
-    pub(crate) fn inserts_into(&self, table: &str) -> bool {
+    pub fn inserts_into(&self, table: &str) -> bool {
         self.after(&["INSERT", "INTO"])
             .is_some_and(|rest| begins_with_table(rest, table))
     }
 
     /// Whether it begins with `UPDATE` and this table, in any schema.
-    pub(crate) fn updates(&self, table: &str) -> bool {
+    pub fn updates(&self, table: &str) -> bool {
         self.after(&["UPDATE"])
             .is_some_and(|rest| begins_with_table(rest, table))
     }
 
     /// Whether it is an `UPDATE`, or an `INSERT` that has no way to change a row.
-    pub(crate) fn is_plain(&self) -> bool {
+    pub fn is_plain(&self) -> bool {
         let is_insert = self.after(&["INSERT", "INTO"]).is_some();
         self.after(&["UPDATE"]).is_some() || (is_insert && position(&self.0, "UPDATE").is_none())
     }
 
-    pub(crate) fn mentions(&self, name: &str) -> bool {
+    pub fn mentions(&self, name: &str) -> bool {
         self.0.iter().any(|word| is_name(word, name))
     }
 
     /// Whether the name occurs after the first `WHERE`.
-    pub(crate) fn has_in_condition(&self, name: &str) -> bool {
+    pub fn has_in_condition(&self, name: &str) -> bool {
         let (_, condition) = self.split_at_condition();
         condition.iter().any(|word| is_name(word, name))
     }
 
     /// The columns, in lower case, that a condition compares with a parameter, as in `id = :id`.
-    pub(crate) fn compared_columns(&self) -> Vec<String> {
+    pub fn compared_columns(&self) -> Vec<String> {
         let (_, condition) = self.split_at_condition();
         let column = |words: &[&str]| match words {
             [name, "=", value] if is_parameter(value) => {
@@ -52,7 +52,7 @@ impl<'a> WrittenStatement<'a> {
     }
 
     /// Whether a parameter alone chooses a value, as in `CASE WHEN :note THEN`.
-    pub(crate) fn tests_parameter(&self) -> bool {
+    pub fn tests_parameter(&self) -> bool {
         self.0.windows(3).any(|words| {
             matches!(words, [when, value, then] if is_parameter(value)
                 && when.eq_ignore_ascii_case("WHEN") && then.eq_ignore_ascii_case("THEN"))
@@ -60,7 +60,7 @@ impl<'a> WrittenStatement<'a> {
     }
 
     /// Whether each parameter before the `WHERE` is the first argument of `coalesce`.
-    pub(crate) fn coalesces_every_value(&self) -> bool {
+    pub fn coalesces_every_value(&self) -> bool {
         let (values, _) = self.split_at_condition();
         values.windows(3).all(|words| match words {
             [function, bracket, value] if is_parameter(value) => {

@@ -35,17 +35,17 @@ const CHOOSING_FUNCTIONS: [&str; 4] = ["coalesce", "ifnull", "greatest", "least"
 
 /// A placeholder whose value can reach a column unchanged.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::sinks) struct Store {
+pub struct Store {
     /// The index among the placeholders of the statement.
-    pub(in crate::sinks) placeholder: usize,
+    pub placeholder: usize,
     /// As the setting `table` would name it.
-    pub(in crate::sinks) table: String,
-    pub(in crate::sinks) target: StoreTarget,
+    pub table: String,
+    pub target: StoreTarget,
 }
 
 /// How a statement names a column.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::sinks) enum StoreTarget {
+pub enum StoreTarget {
     Name(String),
     /// An `INSERT` without a list of columns has `count` values.
     Position {
@@ -75,7 +75,7 @@ struct Writer<'a> {
 
 impl Grammar {
     /// `sql` has the placeholders of the database.
-    pub(in crate::sinks) fn stores(self, sql: &str) -> Vec<Store> {
+    pub fn stores(self, sql: &str) -> Vec<Store> {
         let tokens = self.tokens(sql).map_while(Result::ok);
         let mut tokens = tokens.filter(|(token, _)| *token != SqlToken::Blank);
         let mut stores = Vec::new();

@@ -1,7 +1,8 @@
 //! Which columns `add_columns` adds. The decision is the same for all databases.
 
+use jetsink_sinks_table::{TableColumn, TableSchema};
+
 use super::dialect::DIALECT;
-use crate::sinks::table::{TableColumn, TableSchema};
 
 /// The statements for a table that has `columns`, with a unique index on the first.
 fn statements(columns: &[&str], settings: &str) -> Vec<String> {

@@ -1,6 +1,13 @@
 //! Runs the queries and the updates of `jetsink audit`.
 
 use async_trait::async_trait;
+use jetsink_disposition::Fault;
+use jetsink_sinks_contract::ReadBackError;
+use jetsink_sinks_table::ledger::ConnectionPurpose;
+use jetsink_sinks_table::{
+    AuditConnection, IntegerRow, RowVisitor, SqlSettings as _, TableSchema, TableSettings, Update,
+    quoted,
+};
 use rusqlite::TransactionBehavior;
 use rusqlite::config::DbConfig;
 use tokio::runtime::{Handle, RuntimeFlavor};
@@ -10,13 +17,6 @@ use super::SqliteSettings;
 use super::connection::{connect, open_flags, read_table};
 use super::error::{cannot_use, fault_of};
 use super::insert::bind;
-use crate::disposition::Fault;
-use crate::sinks::ReadBackError;
-use crate::sinks::table::ledger::ConnectionPurpose;
-use crate::sinks::table::{
-    AuditConnection, IntegerRow, RowVisitor, SqlSettings as _, TableSchema, TableSettings, Update,
-    quoted,
-};
 
 pub(super) struct SqliteAudit {
     settings: SqliteSettings,
@@ -130,9 +130,10 @@ fn select(
 
 #[cfg(test)]
 mod tests {
+    use jetsink_sinks_contract::sql::catalog::read_configured_table;
+    use jetsink_sinks_contract::sql::sink::SqlSink as _;
+
     use super::*;
-    use crate::sinks::table::catalog::read_configured_table;
-    use crate::sinks::table::sql_sink::SqlSink as _;
 
     #[tokio::test(flavor = "current_thread")]
     async fn a_runtime_with_a_single_thread_can_describe_a_table() {
@@ -142,7 +143,8 @@ mod tests {
         database.execute_batch("CREATE TABLE orders (id)").unwrap();
         let settings: SqliteSettings =
             toml::from_str(&format!("path = {path:?}\ntable = 'orders'")).unwrap();
-        let table = read_configured_table(settings.catalog().as_deref()).await;
+        let table =
+            read_configured_table(jetsink_sinks_table::Sql(settings).catalog().as_deref()).await;
         assert!(table.unwrap().unwrap().column("id").is_some());
     }
 }

@@ -6,6 +6,13 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::Duration;
 
+use jetsink_disposition::Fault;
+use jetsink_sinks_kit::disk::with_archive_mode;
+use jetsink_sinks_table::ledger::ConnectionPurpose;
+use jetsink_sinks_table::{
+    BatchRows, IntegerRows, Literals, NormalForm, RowVersion, StoredMessage, TableColumn,
+    TableSchema, TableSettings, TestRow, literal,
+};
 use rusqlite::{OpenFlags, TransactionBehavior, ffi};
 use tokio::time::Instant;
 
@@ -13,13 +20,6 @@ use super::SqliteSettings;
 use super::error::{cannot_use, fault_of, is_code, is_conflict};
 use super::insert::{Insert, execute, sql_literal};
 use super::types::{flexible_type, strict_type};
-use crate::disposition::Fault;
-use crate::sinks::kit::disk::with_archive_mode;
-use crate::sinks::table::ledger::ConnectionPurpose;
-use crate::sinks::table::{
-    BatchRows, IntegerRows, Literals, NormalForm, RowVersion, StoredMessage, TableColumn,
-    TableSchema, TableSettings, TestRow, literal,
-};
 
 /// How long SQLite waits for another program that writes.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(5);

@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
-use super::types::{sql_type, strict_type};
-use crate::sinks::table::Dependence::{Certain, Named, NamedTwice, Reader};
-use crate::sinks::table::features::TableFeature::{Name, Router, View};
-use crate::sinks::table::sql_text::Grammar;
-use crate::sinks::table::{
+use jetsink_sinks_contract::sql::features::TableFeature::{Name, Router, View};
+use jetsink_sinks_sql_text::Grammar;
+use jetsink_sinks_table::Dependence::{Certain, Named, NamedTwice, Reader};
+use jetsink_sinks_table::{
     Dialect, KeySyntax, LedgerDialect, PayloadSyntax, Repertoire, Replacement, RetypedColumn,
     Syntax, TextRules, TimePrecision, json_path, literal, quoted,
 };
+
+use super::types::{sql_type, strict_type};
 
 pub(super) const DIALECT: Dialect<'_> = Dialect {
     number: "integer",

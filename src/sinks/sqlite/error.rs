@@ -1,11 +1,10 @@
 //! What an error of SQLite means for the record and for the sink.
 
-use rusqlite::Error;
-use rusqlite::ffi;
+use jetsink_diagnostics::{Detail, KnownCause};
+use jetsink_disposition::{Fault, Refusal};
+use rusqlite::{Error, ffi};
 
 use super::SqliteSettings;
-use crate::diagnostics::{Detail, KnownCause};
-use crate::disposition::{Fault, Refusal};
 
 /// SQLite's own text for this error is only "disk I/O error".
 const NO_TEMPORARY_DIRECTORY: &str = "disk I/O error: SQLite has no writable directory for temporary files; \

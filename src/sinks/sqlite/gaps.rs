@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use crate::base::clock::Timestamp;
+use jetsink_base::clock::Timestamp;
 
 const MILLISECOND: i64 = 1_000_000;
 const PERIOD: i64 = 1000 * MILLISECOND;

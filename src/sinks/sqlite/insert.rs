@@ -1,5 +1,10 @@
 //! The statement that inserts a row, for the table as it is now.
 
+use jetsink_base::json;
+use jetsink_disposition::Fault;
+use jetsink_sinks_table::{
+    BatchRows, ColumnValue, Lookup, RowConverter, RowVersion, TableLayout, quoted,
+};
 use rusqlite::Statement;
 use rusqlite::types::ValueRef;
 
@@ -7,11 +12,6 @@ use super::SqliteSettings;
 use super::connection::read_table;
 use super::dialect::DIALECT;
 use super::error::cannot_use;
-use crate::base::json;
-use crate::disposition::Fault;
-use crate::sinks::table::{
-    BatchRows, ColumnValue, Lookup, RowConverter, RowVersion, TableLayout, quoted,
-};
 
 /// The SQL, and the conversion of its parameters.
 pub(super) struct Insert {

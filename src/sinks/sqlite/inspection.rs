@@ -1,5 +1,11 @@
 //! The statements that inspect and prepare a table. They block, so they run on another thread.
 
+use jetsink_diagnostics::{Code, Finding};
+use jetsink_disposition::Fault;
+use jetsink_sinks_contract::DestinationCheck;
+use jetsink_sinks_contract::sql::failure::{SqlFailure, SqlFailureCause};
+use jetsink_sinks_table::lifecycle::{self, TableInspector};
+use jetsink_sinks_table::{SqlSettings, TableSchema, nullable_warning};
 use rusqlite::{Connection, OpenFlags, TransactionBehavior};
 use tokio::runtime::Handle;
 
@@ -7,12 +13,6 @@ use super::connection::{check_orphaned_wal, connect, read_table};
 use super::dialect::DIALECT;
 use super::error::cannot_use;
 use super::settings::SqliteSettings;
-use crate::diagnostics::{Code, Finding};
-use crate::disposition::Fault;
-use crate::sinks::DestinationCheck;
-use crate::sinks::table::lifecycle::{self, TableInspector};
-use crate::sinks::table::sql_failure::{SqlFailure, SqlFailureCause};
-use crate::sinks::table::{SqlSettings, TableSchema, nullable_warning};
 
 /// Inspects the file without changing it.
 pub(super) async fn inspect(

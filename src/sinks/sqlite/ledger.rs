@@ -4,6 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use jetsink_base::clock::{Clock as _, SystemClock};
+use jetsink_base::value::DataType;
+use jetsink_disposition::{Fault, Refusal};
+use jetsink_sinks_contract::sql::failure::{SqlFailure, SqlFailureCause};
+use jetsink_sinks_table::ledger::{
+    ConnectionPurpose, Execution, FailureCause, LedgerConnection, SavepointFailure, Statement,
+    TableDescription, TextRows,
+};
+use jetsink_sinks_table::{ColumnValue, Dialect, TableLayout, TableSettings};
 use parking_lot::Mutex;
 use rusqlite::config::DbConfig;
 use rusqlite::types::ValueRef;
@@ -17,15 +26,6 @@ use super::dialect::DIALECT;
 use super::error::{cannot_use, fault_of, is_code, is_conflict};
 use super::gaps::{LastTransaction, rest_of_gap};
 use super::insert::bind;
-use crate::base::clock::{Clock as _, SystemClock};
-use crate::base::value::DataType;
-use crate::disposition::{Fault, Refusal};
-use crate::sinks::table::ledger::{
-    ConnectionPurpose, Execution, FailureCause, LedgerConnection, SavepointFailure, Statement,
-    TableDescription, TextRows,
-};
-use crate::sinks::table::sql_failure::{SqlFailure, SqlFailureCause};
-use crate::sinks::table::{ColumnValue, Dialect, TableLayout, TableSettings};
 
 /// If taking the lock needs longer than this, another connection has held it.
 const NOTICEABLE_WAIT: Duration = Duration::from_millis(5);

@@ -1,5 +1,7 @@
 //! The sqlite sink: writes each message into a row of a table, in one database file
 //! (docs/guides/databases.md#sqlite).
+//!
+//! Start at `settings.rs`. `jetsink-sinks-table` has what the databases share, and `insert.rs` writes the rows.
 
 mod audit;
 mod connection;
@@ -16,17 +18,16 @@ mod types;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use parking_lot::Mutex;
-
-pub use settings::SqliteSettings;
-
-use self::connection::{Connection, Stored};
-use crate::disposition::Fault;
-use crate::sinks::kit::driver::Call;
-use crate::sinks::table::sql_failure::SqlFailure;
-use crate::sinks::table::{
+use jetsink_disposition::Fault;
+use jetsink_sinks_contract::sql::failure::SqlFailure;
+use jetsink_sinks_kit::driver::Call;
+use jetsink_sinks_table::{
     BatchRows, Database, IntegerRows, Literals, RowVersion, StoredMessage, TestRow, quoted,
 };
+use parking_lot::Mutex;
+
+use self::connection::{Connection, Stored};
+pub use settings::SqliteSettings;
 
 /// The database file. One thread uses it at a time.
 struct Sqlite {

@@ -3,6 +3,20 @@
 use std::path::{Path, PathBuf};
 
 use async_trait::async_trait;
+use jetsink_base::value::{Checks, is_not_set};
+use jetsink_delivery::BacklogStrategy;
+use jetsink_diagnostics::Finding;
+use jetsink_sinks_contract::outline::DecimalStorage;
+use jetsink_sinks_contract::sql::failure::SqlFailure;
+use jetsink_sinks_contract::{
+    BatchDefaults, ColumnLimits, DestinationCheck, DestinationKind, FactsContext, ReadBackError,
+    SinkAddress,
+};
+use jetsink_sinks_table::ledger::{ConnectionPurpose, LedgerConnection};
+use jetsink_sinks_table::{
+    AuditConnection, Database, Dialect, SqlSettings, SqlSinkProfile, TableLayout, TableSchema,
+    TableSettings, quoted,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -10,19 +24,6 @@ use super::Sqlite;
 use super::audit::SqliteAudit;
 use super::dialect::DIALECT;
 use super::ledger::SqliteLedger;
-use crate::base::value::{Checks, is_not_set};
-use crate::delivery::BacklogStrategy;
-use crate::diagnostics::Finding;
-use crate::sinks::table::ledger::{ConnectionPurpose, LedgerConnection};
-use crate::sinks::table::outline::DecimalStorage;
-use crate::sinks::table::sql_failure::SqlFailure;
-use crate::sinks::table::{
-    AuditConnection, Database, Dialect, SqlSettings, SqlSinkProfile, TableLayout, TableSchema,
-    TableSettings, quoted,
-};
-use crate::sinks::{
-    BatchDefaults, ColumnLimits, DestinationCheck, DestinationKind, ReadBackError, SinkAddress,
-};
 
 /// Writes each message as a row of a table in one SQLite file. See docs/guides/databases.md#sqlite.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -100,7 +101,7 @@ impl SqlSettings for SqliteSettings {
         );
     }
 
-    fn address(&self) -> SinkAddress {
+    fn address(&self, _pipeline: &FactsContext<'_>) -> SinkAddress {
         SinkAddress::of_path("sqlite", &self.path, Some(self.table.shown_name().clone()))
     }
 

@@ -1,8 +1,9 @@
 //! `--to sqlite:FILE`.
 
+use jetsink_base::value::InvalidValue;
+use jetsink_sinks_contract::{Address, Destination, Forms, Shorthand};
+
 use super::settings::SqliteSettings;
-use crate::base::value::InvalidValue;
-use crate::sinks::{Address, Destination, Forms, Shorthand};
 
 impl Shorthand for SqliteSettings {
     fn forms(&self) -> Forms {

@@ -1,15 +1,17 @@
+use jetsink_base::json;
+use jetsink_conformance::blame::{self, Behaviour, Misbehave};
+use jetsink_conformance::{self as conformance, Rig, write_now};
+use jetsink_delivery::{BoxFuture, Sink};
+use jetsink_message::envelope::{Envelope, SourceNames};
+use jetsink_message::record::Record;
+use jetsink_sinks_contract::abilities::Tabular as _;
+use jetsink_sinks_contract::{OpenError, SinkSettings as _};
+use jetsink_sinks_kit::conformance::{large_message, message, messages};
+use jetsink_sinks_table::Sql;
 use rusqlite::Connection;
 use tempfile::TempDir;
 
 use super::*;
-use crate::base::json;
-use crate::delivery::{BoxFuture, Sink};
-use crate::message::envelope::{Envelope, SourceNames};
-use crate::message::record::Record;
-use crate::sinks::abilities::Tabular as _;
-use crate::sinks::{OpenError, SinkSettings as _};
-use crate::testing::conformance::blame::{self, Behaviour, Misbehave};
-use crate::testing::conformance::{self, Rig, large_message, message, messages, write_now};
 
 fn settings(directory: &TempDir, lines: &str) -> SqliteSettings {
     let path = directory.path().join("orders.db");
@@ -21,7 +23,7 @@ fn settings(directory: &TempDir, lines: &str) -> SqliteSettings {
 }
 
 async fn open(settings: &SqliteSettings) -> Arc<dyn Sink> {
-    settings
+    Sql(settings.clone())
         .open(&SourceNames::shared("ORDERS", "sink"))
         .await
         .unwrap()
@@ -79,7 +81,9 @@ async fn a_table_of_the_operator_gets_typed_columns_and_refuses_single_rows() {
         &directory,
         "CREATE TABLE orders (id INTEGER NOT NULL UNIQUE, total REAL CHECK (total > 0), paid INTEGER, region TEXT, note TEXT DEFAULT 'none') STRICT",
     );
-    let Err(OpenError::Down(why)) = settings.open(&SourceNames::shared("ORDERS", "sink")).await
+    let Err(OpenError::Down(why)) = Sql(settings.clone())
+        .open(&SourceNames::shared("ORDERS", "sink"))
+        .await
     else {
         panic!("the table lacks columns")
     };
@@ -405,7 +409,11 @@ fn field_paths_and_the_conversion_of_the_body_share_one_parse() {
     });
 
     let before = json::validations();
-    let row = settings.rows(&record).unwrap().unwrap().into_first();
+    let row = Sql(settings.clone())
+        .rows(&record)
+        .unwrap()
+        .unwrap()
+        .into_first();
 
     assert_eq!(json::validations() - before, 1);
     let value = |name: &str| {

@@ -1,7 +1,7 @@
 //! SQLite's names for types (<https://www.sqlite.org/datatype3.html>).
 
-use crate::base::value::DataType;
-use crate::sinks::table::{ColumnType, IntegerRange};
+use jetsink_base::value::DataType;
+use jetsink_sinks_table::{ColumnType, IntegerRange};
 
 /// The type of a new column in a STRICT table.
 pub(super) fn sql_type(data_type: &DataType) -> String {

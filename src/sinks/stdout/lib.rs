@@ -15,28 +15,27 @@ mod shorthand;
 mod tests;
 mod writer;
 
-use std::fmt;
 use std::fs::File;
-use std::io;
 use std::os::fd::AsFd as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use std::{fmt, io};
 
-pub use settings::StdoutSettings;
+use jetsink_delivery::{BoxFuture, Guarantee, Sink, SinkProfile, Turn, WriteBatch, WriteReport};
+use jetsink_disposition::Fault;
+use jetsink_sinks_kit::driver;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use self::outlet::Outlet;
 use self::printer::Printer;
 use self::writer::{LineWriter, fault};
-use crate::delivery::{BoxFuture, Guarantee, Sink, SinkProfile, Turn, WriteBatch, WriteReport};
-use crate::disposition::Fault;
-use crate::sinks::kit::driver;
+pub use settings::StdoutSettings;
 
 const STALLED: &str = "standard output takes no lines: its reader does not read, or its disk hangs";
 
 /// Writes lines to standard output.
-pub struct StdoutSink {
+pub(crate) struct StdoutSink {
     settings: StdoutSettings,
     printer: Arc<Mutex<Printer>>,
     /// Whether a write has given up waiting for the printer, and nobody has got the printer since.
@@ -49,7 +48,7 @@ impl StdoutSink {
     ///
     /// # Errors
     /// Standard output is closed, or there are too many open files.
-    pub fn new(settings: StdoutSettings) -> io::Result<Self> {
+    pub(crate) fn new(settings: StdoutSettings) -> io::Result<Self> {
         let output = io::stdout().as_fd().try_clone_to_owned()?;
         Self::with_output(settings, File::from(output))
     }

@@ -1,6 +1,6 @@
 //! The encoded messages of one write.
 
-use crate::message::envelope::Identity;
+use jetsink_message::envelope::Identity;
 
 /// One line for each message. A raw payload can have further line breaks, and still counts as one.
 #[derive(Default)]

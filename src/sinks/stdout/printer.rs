@@ -9,12 +9,12 @@ use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use jetsink_message::envelope::Identity;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::lines::Lines;
 use super::outlet::Outlet;
-use crate::message::envelope::Identity;
 
 /// The usual capacity of a pipe. A reader that takes so much at once is not awaited between pieces.
 const MAX_PIECE_BYTES: usize = 64 << 10;

@@ -2,20 +2,20 @@
 
 use std::sync::Arc;
 
+use jetsink_base::value::Checks;
+use jetsink_delivery::{BoxFuture, Sink};
+use jetsink_disposition::{PartialOutages, Refusal};
+use jetsink_message::envelope::SourceNames;
+use jetsink_message::record::{PayloadMode, Record, RecordContent, RecordEncoder};
+use jetsink_sinks_contract::deletes::DeleteHandling;
+use jetsink_sinks_contract::{
+    Abilities, DeliveryNeeds, DestinationKind, FactsContext, LateWrite, OpenError, Sharing,
+    SinkAddress, SinkFacts, SinkInput, SinkSettings,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::StdoutSink;
-use crate::base::value::Checks;
-use crate::delivery::{BoxFuture, Sink};
-use crate::disposition::{PartialOutages, Refusal};
-use crate::message::envelope::SourceNames;
-use crate::message::record::{PayloadMode, Record, RecordContent, RecordEncoder};
-use crate::sinks::deletes::DeleteHandling;
-use crate::sinks::{
-    Abilities, DeliveryNeeds, DestinationKind, FactsContext, LateWrite, OpenError, Sharing,
-    SinkAddress, SinkFacts, SinkInput, SinkSettings,
-};
 
 /// Writes each message to standard output.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -23,9 +23,9 @@ use crate::sinks::{
 pub struct StdoutSettings {
     /// What is written for a message: the `full` record with subject, headers and payload, only the
     /// `payload`, or its `raw` bytes, as for lines of text. See docs/reference/formats.md#records.
-    pub record: RecordContent,
+    pub(crate) record: RecordContent,
     /// How a full record holds the payload. See docs/reference/formats.md#payloads.
-    pub payload_mode: PayloadMode,
+    pub(crate) payload_mode: PayloadMode,
 }
 
 impl SinkSettings for StdoutSettings {

@@ -6,13 +6,14 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::thread::{self, JoinHandle};
 
+use jetsink_conformance::{self as conformance, Rig, write_now};
+use jetsink_delivery::{self as delivery, BatchOrder};
+use jetsink_message::envelope::Envelope;
+use jetsink_message::record::{PayloadMode, RecordContent};
+use jetsink_sinks_kit::conformance::{large_message, message, messages};
 use tempfile::NamedTempFile;
 
 use super::*;
-use crate::delivery::{self, BatchOrder};
-use crate::message::envelope::Envelope;
-use crate::message::record::{PayloadMode, RecordContent};
-use crate::testing::conformance::{self, Rig, large_message, message, messages, write_now};
 
 fn sink_of_payloads(output: impl Into<OwnedFd>) -> StdoutSink {
     let settings = StdoutSettings {

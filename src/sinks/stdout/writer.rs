@@ -5,17 +5,17 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_delivery::BoxFuture;
+use jetsink_diagnostics::{Detail, KnownCause};
+use jetsink_disposition::backpressure::Pacing;
+use jetsink_disposition::{Destination, Fault, Refusal};
+use jetsink_message::record::{Record, RecordEncoder};
+use jetsink_sinks_kit::driver::{Call, Grouping, Writer};
 use tokio::time::{Instant, timeout};
 
 use super::StdoutSink;
 use super::lines::Lines;
 use super::printer::Progress;
-use crate::delivery::BoxFuture;
-use crate::diagnostics::{Detail, KnownCause};
-use crate::disposition::backpressure::Pacing;
-use crate::disposition::{Destination, Fault, Refusal};
-use crate::message::record::{Record, RecordEncoder};
-use crate::sinks::kit::driver::{Call, Grouping, Writer};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 

@@ -1,26 +1,27 @@
 //! The columns that jetsink adds to an existing table, with `add_columns = true`.
 
+use jetsink_base::text::shell_word;
+use jetsink_diagnostics::{Code, Detail, Finding};
+use jetsink_sinks_contract::sql::failure::SqlFailure;
+
 use super::dialect::Dialect;
 use super::existing::{TableColumn, TableSchema};
 use super::layout::{ColumnSource, LayoutColumn, TableLayout};
 use super::settings::TableSettings;
 use super::sql::quoted;
-use crate::base::text::shell_word;
-use crate::diagnostics::{Code, Detail, Finding};
-use crate::sinks::table::sql_failure::SqlFailure;
 
 /// A configured column that the table lacks.
 #[derive(Debug)]
-pub(in crate::sinks) struct ColumnAddition {
+pub struct ColumnAddition {
     /// The `ALTER TABLE`.
-    pub(in crate::sinks) sql: String,
+    pub sql: String,
     column: TableColumn,
 }
 
 impl Dialect<'_> {
     /// Returns the columns to add to the table `name`, which is quoted already. Returns none if the
     /// table would still be unusable afterwards, since it is then probably the wrong table.
-    pub(in crate::sinks) fn additions(
+    pub fn additions(
         &self,
         name: &str,
         table: Option<&TableSchema>,
@@ -64,7 +65,7 @@ impl Dialect<'_> {
 
     /// Adds to `table` the columns that the daemon will add, so that a check sees the table as it
     /// will be. Returns a finding for each added column.
-    pub(in crate::sinks) fn simulate_additions(
+    pub(crate) fn simulate_additions(
         &self,
         name: &str,
         table: Option<&mut TableSchema>,
@@ -89,7 +90,7 @@ impl Dialect<'_> {
 impl ColumnAddition {
     /// Logs the added column, or reports why the statement failed. `table` was read after the
     /// statement, since another daemon can have added the column first.
-    pub(in crate::sinks) fn report_result(
+    pub(crate) fn report_result(
         &self,
         result: Result<(), SqlFailure>,
         table: Option<&TableSchema>,

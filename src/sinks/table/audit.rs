@@ -2,17 +2,17 @@
 //! that propose a configuration read the catalog with it too.
 
 use async_trait::async_trait;
+use jetsink_disposition::Fault;
+use jetsink_sinks_contract::ReadBackError;
 
 use super::ledger::ConnectionPurpose;
 use super::{IntegerRow, SqlSettings, TableSchema, TableSettings, Update};
-use crate::disposition::Fault;
-use crate::sinks::ReadBackError;
 
-pub(in crate::sinks) type RowVisitor<'a> = &'a mut (dyn FnMut(IntegerRow) + Send);
+pub type RowVisitor<'a> = &'a mut (dyn FnMut(IntegerRow) + Send);
 
 /// A connection that a command uses beside those of a running daemon.
 #[async_trait]
-pub(in crate::sinks) trait AuditConnection: Send {
+pub trait AuditConnection: Send {
     /// Reads the schema of the table that these settings name, or `None` if it does not exist.
     async fn describe(
         &mut self,

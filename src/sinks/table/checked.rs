@@ -1,50 +1,21 @@
 //! Lets a pipeline open its tables on the connections that have just checked them.
 
-use std::fmt;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
-use parking_lot::Mutex;
+use jetsink_delivery::{BoxFuture, Sink};
+use jetsink_message::envelope::SourceNames;
+use jetsink_sinks_contract::sql::checked::CheckedSink;
+use jetsink_sinks_contract::sql::failure::SqlFailure;
+use jetsink_sinks_contract::{DestinationCheck, OpenError};
 
 use super::routing::join_checks;
-use super::sql_failure::SqlFailure;
 use super::sql_settings::all_tables;
 use super::{Database, SqlSettings, TableSink};
-use crate::delivery::{BoxFuture, Sink};
-use crate::message::envelope::SourceNames;
-use crate::sinks::{DestinationCheck, OpenError};
 
 /// Owns the connection of a check, and opens the table on it when it is awaited.
-pub(in crate::sinks) type TableOpening = BoxFuture<'static, Result<Box<dyn Database>, SqlFailure>>;
-pub(in crate::sinks) type TableCheck<'a> =
-    BoxFuture<'a, Result<(DestinationCheck, TableOpening), SqlFailure>>;
-type SinkOpening = BoxFuture<'static, Result<Arc<dyn Sink>, OpenError>>;
-
-/// The check of a sink's tables, with its connections. Dropping it closes them.
-pub(crate) struct CheckedSink {
-    pub(crate) check: DestinationCheck,
-    /// The mutex only makes the future `Sync`.
-    opening: Mutex<SinkOpening>,
-}
-
-impl CheckedSink {
-    /// Opens the sink. Also returns the check if that is still true, because it had no finding that
-    /// opening could mend.
-    pub(crate) async fn open(self) -> Result<(Arc<dyn Sink>, Option<DestinationCheck>), OpenError> {
-        if let Some(outage) = self.check.outage {
-            return Err(OpenError::Down(outage));
-        }
-        let sink = self.opening.into_inner().await?;
-        Ok((sink, self.check.findings.is_empty().then_some(self.check)))
-    }
-}
-
-impl fmt::Debug for CheckedSink {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.check.fmt(formatter)
-    }
-}
-
+pub type TableOpening = BoxFuture<'static, Result<Box<dyn Database>, SqlFailure>>;
+pub type TableCheck<'a> = BoxFuture<'a, Result<(DestinationCheck, TableOpening), SqlFailure>>;
 /// Checks all tables at once. `None` for a ledger, or a database that keeps no connection.
 pub(super) async fn check_before_opening<S: SqlSettings + Clone>(
     settings: &S,
@@ -67,10 +38,7 @@ pub(super) async fn check_before_opening<S: SqlSettings + Clone>(
         }));
     }
     let opening = open_tables(settings.clone(), Arc::clone(source), openings);
-    Some(CheckedSink {
-        check: summarize(results),
-        opening: Mutex::new(Box::pin(opening)),
-    })
+    Some(CheckedSink::new(summarize(results), Box::pin(opening)))
 }
 
 async fn open_tables(

@@ -1,11 +1,12 @@
 //! The column types that jetsink converts values to. Each database maps its own types to these.
 
+use jetsink_base::value::{DataType, Digits};
+
 use super::convert::time::TimeLimits;
-use crate::base::value::{DataType, Digits};
 
 /// The type of a column, or of the elements of an array or a map.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::sinks) enum ColumnType {
+pub enum ColumnType {
     Integer(IntegerRange),
     /// Without digits, the database rounds and checks the size itself.
     Decimal(Option<Digits>),
@@ -31,7 +32,7 @@ pub(in crate::sinks) enum ColumnType {
 
 /// A type for a length of time, or for a time of day.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::sinks) enum DurationKind {
+pub enum DurationKind {
     Interval,
     /// An interval whose type says what a number counts, such as `interval day`.
     IntervalOfUnit,
@@ -43,43 +44,43 @@ pub(in crate::sinks) enum DurationKind {
 
 /// The elements of an array, or the values of a map.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::sinks) struct Elements {
-    pub(in crate::sinks) column_type: ColumnType,
-    pub(in crate::sinks) nullable: bool,
+pub struct Elements {
+    pub column_type: ColumnType,
+    pub nullable: bool,
     /// The type leaves open how many dimensions an array has.
-    pub(in crate::sinks) any_dimensions: bool,
+    pub any_dimensions: bool,
 }
 
 /// The entries of a map of ClickHouse.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::sinks) struct Entries {
+pub struct Entries {
     /// `None` unless the keys are integers.
-    pub(in crate::sinks) keys: Option<IntegerRange>,
-    pub(in crate::sinks) values: Elements,
+    pub keys: Option<IntegerRange>,
+    pub values: Elements,
 }
 
 /// An element of a tuple of ClickHouse.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::sinks) struct TupleElement {
+pub struct TupleElement {
     /// Empty if the tuple has no names.
-    pub(in crate::sinks) name: String,
-    pub(in crate::sinks) column_type: ColumnType,
+    pub name: String,
+    pub column_type: ColumnType,
 }
 
 /// The limits of an integer type. They are decimal digits, since they can have 256 bits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::sinks) struct IntegerRange {
+pub struct IntegerRange {
     /// The magnitudes of the lowest and the highest value.
     negative: &'static str,
     positive: &'static str,
 }
 
 impl IntegerRange {
-    pub(in crate::sinks) const I16: Self = Self::new("32768", "32767");
-    pub(in crate::sinks) const I32: Self = Self::new("2147483648", "2147483647");
-    pub(in crate::sinks) const I64: Self = Self::new("9223372036854775808", "9223372036854775807");
+    pub const I16: Self = Self::new("32768", "32767");
+    pub const I32: Self = Self::new("2147483648", "2147483647");
+    pub const I64: Self = Self::new("9223372036854775808", "9223372036854775807");
 
-    pub(in crate::sinks) const fn new(negative: &'static str, positive: &'static str) -> Self {
+    pub const fn new(negative: &'static str, positive: &'static str) -> Self {
         Self { negative, positive }
     }
 

@@ -3,6 +3,10 @@
 
 use std::collections::BTreeMap;
 
+use jetsink_base::value::{Checks, ColumnOptions, DataType};
+use jetsink_disposition::Refusal;
+use jetsink_message::expression::RowExpression;
+use jetsink_message::record::{FieldPath, PayloadMode, Record};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -12,12 +16,8 @@ use super::encoder::RowEncoder;
 use super::epochs::Epochs;
 use super::existing::{TableColumn, TableSchema};
 use super::layout::TableLayout;
-use super::options::{ColumnOptions, ColumnSetting};
+use super::options::ColumnSetting;
 use super::rows::BatchRows;
-use crate::base::value::{Checks, DataType};
-use crate::disposition::Refusal;
-use crate::message::expression::RowExpression;
-use crate::message::record::{FieldPath, PayloadMode, Record};
 
 /// No database validates the values of a file, so only the spellings that jetsink knows are
 /// accepted.
@@ -33,19 +33,19 @@ const TEXT_RULES: TextRules = TextRules {
     into = "BTreeMap<String, ColumnSetting>"
 )]
 #[schemars(with = "BTreeMap<String, ColumnSetting>")]
-pub(crate) struct DeclaredColumns(Vec<DeclaredColumn>);
+pub struct DeclaredColumns(Vec<DeclaredColumn>);
 
 /// One line of `columns`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::sinks) struct DeclaredColumn {
-    pub(in crate::sinks) name: String,
-    pub(in crate::sinks) from: RowExpression,
-    pub(in crate::sinks) options: ColumnOptions,
+pub struct DeclaredColumn {
+    pub name: String,
+    pub from: RowExpression,
+    pub options: ColumnOptions,
 }
 
 impl DeclaredColumn {
     /// Returns the type with which the column is created.
-    pub(in crate::sinks) fn data_type(&self) -> DataType {
+    pub fn data_type(&self) -> DataType {
         let of_path = || match self.from.as_path().map(ToString::to_string).as_deref() {
             Some("stream_sequence") => DataType::Integer,
             Some("timestamp") => DataType::Timestamp,
@@ -81,28 +81,26 @@ impl DeclaredColumn {
 }
 
 impl DeclaredColumns {
-    #[cfg(feature = "iceberg")]
-    pub(in crate::sinks) const fn is_empty(&self) -> bool {
+    pub const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub(in crate::sinks) fn iter(&self) -> impl Iterator<Item = &DeclaredColumn> {
+    pub fn iter(&self) -> impl Iterator<Item = &DeclaredColumn> {
         self.0.iter()
     }
 
-    pub(in crate::sinks) fn names(&self) -> impl Iterator<Item = &str> {
+    pub fn names(&self) -> impl Iterator<Item = &str> {
         self.0.iter().map(|column| column.name.as_str())
     }
 
     /// Returns whether `type`, `unit` or `format` gives this column a type.
-    #[cfg(feature = "iceberg")]
-    pub(in crate::sinks) fn has_type(&self, name: &str) -> bool {
+    pub fn has_type(&self, name: &str) -> bool {
         self.iter()
             .any(|column| column.name == name && column.options.declared_type().is_some())
     }
 
     /// Returns the settings that read the content of the payload, as `columns.<name>`.
-    pub(in crate::sinks) fn keys_reading_body(&self) -> Vec<String> {
+    pub fn keys_reading_body(&self) -> Vec<String> {
         self.iter()
             .filter(|column| column.from.reads(FieldPath::reads_body) && !column.is_whole_payload())
             .map(|column| format!("columns.{}", column.name))
@@ -110,7 +108,7 @@ impl DeclaredColumns {
     }
 
     /// Checks the options, and puts the columns into the order in which they are written.
-    pub(in crate::sinks) fn check(&mut self, checks: &mut Checks<'_>) {
+    pub fn check(&mut self, checks: &mut Checks<'_>) {
         let written = checks.written().iter();
         let written = written.filter_map(|key| key.strip_prefix("columns."));
         self.sort_like(&written.collect::<Vec<_>>());
@@ -120,7 +118,7 @@ impl DeclaredColumns {
     }
 
     /// Sorts the columns into the order of `names`. Other columns come last, and keep their order.
-    pub(in crate::sinks) fn sort_like(&mut self, names: &[impl AsRef<str>]) {
+    pub fn sort_like(&mut self, names: &[impl AsRef<str>]) {
         self.0.sort_by_cached_key(|column| {
             let position = names.iter().position(|name| name.as_ref() == column.name);
             position.unwrap_or(usize::MAX)
@@ -171,7 +169,7 @@ impl From<DeclaredColumns> for BTreeMap<String, ColumnSetting> {
 
 /// Takes the values of the declared columns out of a message, and converts them.
 #[derive(Debug)]
-pub(in crate::sinks) struct ValueReader {
+pub struct ValueReader {
     layout: TableLayout,
     converter: RowConverter,
     payload_mode: PayloadMode,
@@ -179,12 +177,12 @@ pub(in crate::sinks) struct ValueReader {
 
 /// Holds the text of the values of one message. It is reused for the next message.
 #[derive(Debug, Default)]
-pub(in crate::sinks) struct ValueBuffer(Option<BatchRows>);
+pub struct ValueBuffer(Option<BatchRows>);
 
 impl ValueReader {
     /// Creates a reader for these columns. `storage_of` returns a column's type in the file: its
     /// name for error messages, and the type to convert to.
-    pub(in crate::sinks) fn new(
+    pub fn new(
         columns: &DeclaredColumns,
         payload_mode: PayloadMode,
         storage_of: impl Fn(&DeclaredColumn) -> (String, ColumnType),
@@ -216,11 +214,7 @@ impl ValueReader {
     }
 
     /// Chooses what a column of all headers gets.
-    #[cfg(feature = "iceberg")]
-    pub(in crate::sinks) fn filter_headers(
-        &mut self,
-        filter: crate::message::record::HeaderFilter,
-    ) {
+    pub fn filter_headers(&mut self, filter: jetsink_message::record::HeaderFilter) {
         self.layout.header_filter = filter;
     }
 
@@ -228,7 +222,7 @@ impl ValueReader {
     ///
     /// # Errors
     /// A value does not fit its column, or the message lacks what a column needs.
-    pub(in crate::sinks) fn read<'a>(
+    pub fn read<'a>(
         &self,
         record: &Record,
         buffer: &'a mut ValueBuffer,

@@ -4,6 +4,10 @@
 //! redelivery of an old message would bring the row back. A *marker* is the empty message that the
 //! NATS server leaves when it removes a subject's last message, such as an expired key of a bucket.
 
+use jetsink_base::value::DataType;
+use jetsink_diagnostics::{Code, Finding};
+use jetsink_message::record::FieldPath;
+
 use super::column_type::ColumnType;
 use super::dialect::Dialect;
 use super::existing::{TableColumn, TableSchema};
@@ -12,9 +16,6 @@ use super::requirements::TableProblem;
 use super::settings::TableSettings;
 use super::sql::{list, quoted};
 use super::version::MESSAGE_TIME;
-use crate::base::value::DataType;
-use crate::diagnostics::{Code, Finding};
-use crate::message::record::FieldPath;
 
 /// The suggested cleanup statement keeps the deleted rows of this many recent messages, which is
 /// far more than can be in flight.
@@ -22,7 +23,7 @@ const KEPT_SEQUENCES: u64 = 1_000_000;
 
 /// When a database replaces the old row of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::sinks) enum Replacement {
+pub enum Replacement {
     /// A new row of a key replaces the old one at once.
     Immediate,
     /// Old rows stay until the engine merges them away (ClickHouse). Removing a deleted row before
@@ -32,7 +33,7 @@ pub(in crate::sinks) enum Replacement {
 
 impl TableSettings {
     /// Returns whether the markers that the server leaves for removed messages delete rows.
-    pub(in crate::sinks) fn takes_markers(&self, stream: &str) -> bool {
+    pub(crate) fn takes_markers(&self, stream: &str) -> bool {
         TableLayout::new(&self.for_stream(stream)).takes_markers()
     }
 }
@@ -72,7 +73,7 @@ impl TableLayout {
     /// Fits the two optional columns to the table, which is `None` if it is to be created: `deleted`,
     /// which only `parent_key` requires, and then the message's time. They are the last values of
     /// encoded rows, so the time keeps its position only behind all others.
-    pub(in crate::sinks) fn for_table(mut self, table: Option<&TableSchema>) -> Self {
+    pub fn for_table(mut self, table: Option<&TableSchema>) -> Self {
         let lacks_flag = table.is_some_and(|table| !table.columns.iter().any(is_deleted_flag));
         if lacks_flag && self.parents.is_none() && self.marks_deleted() {
             self.columns
@@ -105,7 +106,7 @@ fn is_deleted_flag(column: &TableColumn) -> bool {
 impl Dialect<'_> {
     /// Returns the warnings and the advice about deletes in the table that the setting `table`
     /// calls `setting`. `layout` must come from [`TableLayout::for_table`].
-    pub(in crate::sinks) fn delete_findings(
+    pub(crate) fn delete_findings(
         &self,
         setting: &str,
         table: Option<&TableSchema>,

@@ -4,14 +4,15 @@
 //! Each dialect has a query for them. A row has a [`Dependence`], the object in words, its
 //! definition, and the name by which other objects can read it.
 
+use jetsink_base::closed_set;
+use jetsink_base::text::on_one_line;
+use jetsink_sinks_sql_text::Grammar;
+
 use super::existing::TableColumn;
-use crate::base::closed_set::closed_set;
-use crate::base::text::on_one_line;
-use crate::sinks::table::sql_text::Grammar;
 
 closed_set! {
     /// When the object of a row depends on the column.
-    pub(in crate::sinks) enum Dependence {
+    pub enum Dependence {
         Certain = "certain",
         /// If its definition names the column, or cannot be read.
         Named = "named",
@@ -29,7 +30,7 @@ closed_set! {
 
 impl Dependence {
     /// Returns the row for a user who lacks this `GRANT`.
-    pub(in crate::sinks) fn hidden_without(grant: String) -> [String; 4] {
+    pub fn hidden_without(grant: String) -> [String; 4] {
         let tag = Self::Hidden.to_string();
         [tag, grant, String::new(), String::new()]
     }
@@ -37,12 +38,12 @@ impl Dependence {
 
 /// The column about which a query asks.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::sinks) struct RetypedColumn<'a> {
+pub struct RetypedColumn<'a> {
     /// The value of the setting `table`.
-    pub(in crate::sinks) table: &'a str,
-    pub(in crate::sinks) name: &'a str,
+    pub table: &'a str,
+    pub name: &'a str,
     /// Arithmetic and comparisons survive a wider number, but not a change to text.
-    pub(in crate::sinks) becomes_text: bool,
+    pub becomes_text: bool,
 }
 
 /// What depends on a column.
@@ -111,7 +112,7 @@ fn has_word(text: &str, word: &str) -> bool {
 }
 
 /// Returns the first columns of a row. NULL is an empty text.
-pub(in crate::sinks) fn first_texts(row: Vec<Option<String>>) -> [String; 4] {
+pub fn first_texts(row: Vec<Option<String>>) -> [String; 4] {
     let mut values = row.into_iter();
     std::array::from_fn(|_| values.next().flatten().unwrap_or_default())
 }
@@ -119,7 +120,7 @@ pub(in crate::sinks) fn first_texts(row: Vec<Option<String>>) -> [String; 4] {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sinks::table::ColumnType;
+    use crate::ColumnType;
 
     /// Returns the objects that depend on the column `total` of the table `sales`.
     fn harmed(rows: &[[&str; 4]]) -> Vec<String> {

@@ -14,11 +14,12 @@
 //! 100, its new messages from 90 on get T + 1 µs. All daemons compute the same value, and read it
 //! from the table.
 
+use jetsink_base::clock::Timestamp;
+use jetsink_delivery::StreamAge;
+
 use super::layout::{ColumnSource, TableLayout};
 use super::sql::{literal, quoted};
 use super::version::RowVersion;
-use crate::base::clock::Timestamp;
-use crate::delivery::StreamAge;
 
 /// In nanoseconds. Tables keep times to the microsecond.
 const MICROSECOND: i64 = 1000;
@@ -47,7 +48,7 @@ pub(super) struct StepBack {
 
 /// A query with one row of four integers for each [`Epoch`].
 #[derive(Debug)]
-pub(in crate::sinks) struct EpochQuery {
+pub(crate) struct EpochQuery {
     columns: String,
     clauses: String,
 }
@@ -95,7 +96,7 @@ impl EpochQuery {
         }
     }
 
-    pub(in crate::sinks) fn sql(&self, table: &str) -> String {
+    pub(crate) fn sql(&self, table: &str) -> String {
         format!("SELECT {} FROM {table} {}", self.columns, self.clauses)
     }
 }

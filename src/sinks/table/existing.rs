@@ -3,64 +3,65 @@
 
 use std::collections::BTreeMap;
 
+use jetsink_base::text::nearest;
+
 use super::column_type::ColumnType;
 use super::layout::TableLayout;
 use super::normal_form::NormalForm;
-use crate::base::text::nearest;
 
 /// The columns, indexes and partitioning of a table.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(in crate::sinks) struct TableSchema {
-    pub(in crate::sinks) columns: Vec<TableColumn>,
+pub struct TableSchema {
+    pub columns: Vec<TableColumn>,
     /// For each NOT NULL column, the `ALTER TABLE` clause that makes it nullable. It is set only
     /// where that clause must repeat the column's whole definition.
-    pub(in crate::sinks) allow_null: BTreeMap<String, String>,
+    pub allow_null: BTreeMap<String, String>,
     /// What follows the type in each column's definition. It is set only where a change of the
     /// type must repeat it.
-    pub(in crate::sinks) column_attributes: BTreeMap<String, String>,
+    pub column_attributes: BTreeMap<String, String>,
     /// The SQL for those defaults that the catalog describes in another way, as MySQL's does.
-    pub(in crate::sinks) defaults_in_sql: BTreeMap<String, String>,
+    pub defaults_in_sql: BTreeMap<String, String>,
     /// The columns of each unique index.
-    pub(in crate::sinks) unique: Vec<Vec<String>>,
+    pub unique: Vec<Vec<String>>,
     /// Empty if the table has no primary key.
-    pub(in crate::sinks) primary_key: Vec<String>,
+    pub primary_key: Vec<String>,
     /// The columns whose values the database computes from others. In SQLite, `columns` lacks them.
-    pub(in crate::sinks) generated_columns: Vec<String>,
+    pub generated_columns: Vec<String>,
     /// The columns that are `GENERATED ALWAYS AS IDENTITY`. An insert can supply their values, but
     /// an update cannot.
-    pub(in crate::sinks) identity_columns: Vec<String>,
+    pub identity_columns: Vec<String>,
     /// The columns in which a NULL makes a row different from all others for a unique index.
-    pub(in crate::sinks) nullable: Vec<String>,
+    pub nullable: Vec<String>,
     /// The columns that each unique index must have, because they decide about the partition. An
     /// expression has an empty name.
-    pub(in crate::sinks) partitioned_by: Vec<String>,
+    pub partitioned_by: Vec<String>,
     /// Further columns whose types the database cannot change.
-    pub(in crate::sinks) fixed_types: Vec<String>,
+    pub fixed_types: Vec<String>,
     /// The auto-increment columns. They use up a number for each row of an `INSERT`, even if that
     /// row only updates an existing row.
-    pub(in crate::sinks) auto_increment_columns: Vec<String>,
+    pub auto_increment_columns: Vec<String>,
     /// SQLite's `INTEGER PRIMARY KEY`, which numbers the rows without a counter that could skip.
-    pub(in crate::sinks) rowid_alias: Option<String>,
+    pub rowid_alias: Option<String>,
     /// The normalizations of text keys (UUIDs, numbers) for which the table is marked.
-    pub(in crate::sinks) normal_forms: Vec<NormalForm>,
+    pub normal_forms: Vec<NormalForm>,
 }
 
 /// A column of a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::sinks) struct TableColumn {
-    pub(in crate::sinks) name: String,
+pub struct TableColumn {
+    pub name: String,
     /// Its type, as the database names it.
-    pub(in crate::sinks) type_name: String,
-    pub(in crate::sinks) column_type: ColumnType,
+    pub type_name: String,
+    pub column_type: ColumnType,
     /// The SQL expression of its default.
-    pub(in crate::sinks) default: Option<String>,
+    pub default: Option<String>,
     /// The column is NOT NULL and has no default.
-    pub(in crate::sinks) needs_value: bool,
+    pub needs_value: bool,
 }
 
 impl TableSchema {
     /// Returns the type of a column.
-    pub(in crate::sinks) fn type_of(&self, column: &str) -> Option<&str> {
+    pub fn type_of(&self, column: &str) -> Option<&str> {
         self.column(column).map(|found| found.type_name.as_str())
     }
 
@@ -76,14 +77,14 @@ impl TableSchema {
     }
 
     /// Returns whether the column of this name allows NULL, so that a null never gets its default.
-    pub(in crate::sinks) fn keeps_null(&self, name: &str) -> bool {
+    pub(crate) fn keeps_null(&self, name: &str) -> bool {
         self.column(name)
             .is_some_and(|column| self.allows_null(column))
     }
 
     /// Returns the SQL for the value of each column: the result of `value` for its position and name, or
     /// the column's default where that applies. `nulls` is the SQL for the row's `null_list`.
-    pub(in crate::sinks) fn values_or_defaults(
+    pub fn values_or_defaults(
         &self,
         layout: &TableLayout,
         value: impl Fn(usize, &str) -> String,
@@ -104,7 +105,7 @@ impl TableSchema {
     }
 
     /// Returns the auto-increment columns whose numbers the updates of a key would use up.
-    pub(in crate::sinks) fn auto_increments_at_risk(&self, layout: &TableLayout) -> Vec<&str> {
+    pub fn auto_increments_at_risk(&self, layout: &TableLayout) -> Vec<&str> {
         let is_written = |name: &str| {
             layout
                 .names()
@@ -128,7 +129,7 @@ impl TableSchema {
 
     /// Returns a column of the unique index that can be NULL. NULLs never conflict, so the index
     /// would not recognize the redelivery of a message without that value.
-    pub(in crate::sinks) fn nullable_in_index(&self, layout: &TableLayout) -> Option<&str> {
+    pub fn nullable_in_index(&self, layout: &TableLayout) -> Option<&str> {
         let always_set = layout.unique();
         let may_be_null = |name: &&String| {
             self.nullable.contains(name)
@@ -151,7 +152,7 @@ impl TableSchema {
     ///
     /// Without `key`, the index may have further columns that jetsink writes. A partitioned table
     /// needs its partition column in each unique index, and a redelivery has the same value there.
-    pub(in crate::sinks) fn index_for(&self, layout: &TableLayout) -> Option<&[String]> {
+    pub fn index_for(&self, layout: &TableLayout) -> Option<&[String]> {
         let is_in = |names: &[String], name: &str| {
             names.iter().any(|other| other.eq_ignore_ascii_case(name))
         };

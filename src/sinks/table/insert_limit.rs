@@ -7,10 +7,9 @@
 
 use std::ops::Range;
 
+use jetsink_disposition::Fault;
+use jetsink_sinks_kit::driver::Call;
 use parking_lot::Mutex;
-
-use crate::disposition::Fault;
-use crate::sinks::kit::driver::Call;
 
 /// Each insert of the full size raises the limit by this fraction, because the server can have been
 /// slow only for a while.
@@ -18,25 +17,25 @@ const GROWTH_DIVISOR: usize = 16;
 
 /// Remembers how many messages an insert into one table may have.
 #[derive(Debug, Default)]
-pub(in crate::sinks) struct InsertLimit {
+pub struct InsertLimit {
     /// `None` until an insert is too large.
     messages: Mutex<Option<usize>>,
 }
 
 /// The first messages of a call, which the next insert stores.
 #[derive(Debug)]
-pub(in crate::sinks) struct InsertPart {
-    pub(in crate::sinks) positions: Range<usize>,
+pub struct InsertPart {
+    pub positions: Range<usize>,
     has_timed_out: bool,
 }
 
 impl InsertLimit {
     /// Returns whether the statement timeout limits the inserts.
-    pub(in crate::sinks) fn is_set(&self) -> bool {
+    pub fn is_set(&self) -> bool {
         self.messages.lock().is_some()
     }
 
-    pub(in crate::sinks) fn first_part(&self, positions: Range<usize>) -> InsertPart {
+    pub fn first_part(&self, positions: Range<usize>) -> InsertPart {
         let limit = self.messages.lock().unwrap_or(usize::MAX);
         InsertPart {
             positions: positions.start..positions.end.min(positions.start.saturating_add(limit)),
@@ -45,7 +44,7 @@ impl InsertLimit {
     }
 
     /// Halves a part that has timed out. Returns false for a single message, which must fail.
-    pub(in crate::sinks) fn halve_after_timeout(&self, part: &mut InsertPart) -> bool {
+    pub fn halve_after_timeout(&self, part: &mut InsertPart) -> bool {
         part.has_timed_out = true;
         let is_halved = part.halve();
         if !is_halved {
@@ -55,7 +54,7 @@ impl InsertLimit {
         is_halved
     }
 
-    pub(in crate::sinks) fn note_stored(&self, part: &InsertPart) {
+    pub fn note_stored(&self, part: &InsertPart) {
         let size = part.positions.len();
         let mut limit = self.messages.lock();
         if part.has_timed_out {
@@ -67,12 +66,12 @@ impl InsertLimit {
 }
 
 impl InsertPart {
-    pub(in crate::sinks) const fn may_wait_for_locks(&self) -> bool {
+    pub const fn may_wait_for_locks(&self) -> bool {
         !self.has_timed_out
     }
 
     /// Keeps the first half of the messages. Returns false if there is only one message.
-    pub(in crate::sinks) fn halve(&mut self) -> bool {
+    pub fn halve(&mut self) -> bool {
         let Range { start, end } = self.positions;
         let has_several = self.positions.len() > 1;
         if has_several {
@@ -82,7 +81,7 @@ impl InsertPart {
     }
 
     /// Leaves the messages behind this part to the next call.
-    pub(in crate::sinks) fn defer_others(&self, call: &Call<'_>) {
+    pub fn defer_others(&self, call: &Call<'_>) {
         for position in self.positions.end..call.positions().end {
             call.report(position, Err(Fault::Deferred));
         }

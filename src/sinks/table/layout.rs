@@ -6,18 +6,18 @@
 
 use std::ops::RangeInclusive;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_base::value::{ColumnOptions, DataType};
+use jetsink_disposition::Refusal;
+use jetsink_message::envelope::{Envelope, Identity, Origin};
+use jetsink_message::expression::{ItemPath, RowExpression};
+use jetsink_message::record::time_text::TimeText;
+use jetsink_message::record::{FieldPath, HeaderFilter, PathStep};
+
 use super::epochs::Epochs;
 use super::new_fields::KnownFields;
-use super::options::ColumnOptions;
 use super::settings::TableSettings;
 use super::sql::{literal, quoted};
-use crate::base::clock::Timestamp;
-use crate::base::value::DataType;
-use crate::disposition::Refusal;
-use crate::message::envelope::{Envelope, Identity, Origin};
-use crate::message::expression::{ItemPath, RowExpression};
-use crate::message::record::time_text::TimeText;
-use crate::message::record::{FieldPath, HeaderFilter, PathStep};
 
 /// The columns of the table that jetsink creates. Each has the name of its field.
 pub(super) const BUILTIN: [&str; 7] = [
@@ -36,19 +36,19 @@ const IDENTITY: [&str; 3] = ["stream", "stream_sequence", "timestamp"];
 /// replace those of an older one.
 pub(super) const STREAM_CREATED: &str = "stream_created";
 /// With `rows`, this column tells the rows of one message apart.
-pub(in crate::sinks) const ITEM_INDEX: &str = "item_index";
+pub const ITEM_INDEX: &str = "item_index";
 /// In a table with deletes, this column is true for a deleted key.
 pub(super) const DELETED: &str = "deleted";
 
 /// The columns that jetsink writes, and the settings that decide which rows a message gets.
 #[derive(Clone, Debug, Default)]
-pub(in crate::sinks) struct TableLayout {
+pub struct TableLayout {
     /// No columns are configured, so the table has the [`BUILTIN`] columns.
     pub(super) is_builtin: bool,
     pub(super) columns: Vec<LayoutColumn>,
     /// The columns that tell rows apart, if a newer message replaces the row of an older one.
     /// Otherwise empty.
-    pub(in crate::sinks) key: Vec<String>,
+    pub key: Vec<String>,
     /// The array of which each item gets a row.
     pub(super) rows: Option<RowExpression>,
     /// Whether a message can delete the row of its key.
@@ -99,11 +99,11 @@ pub(super) enum ColumnSource {
 
 /// The ranges that select the rows of some messages of one stream.
 #[derive(Clone, Debug)]
-pub(in crate::sinks) struct MessageRanges<'a> {
-    pub(in crate::sinks) stream: &'a str,
-    pub(in crate::sinks) created: RangeInclusive<Timestamp>,
-    pub(in crate::sinks) sequences: RangeInclusive<u64>,
-    pub(in crate::sinks) stored_at: RangeInclusive<Timestamp>,
+pub struct MessageRanges<'a> {
+    pub(crate) stream: &'a str,
+    pub(crate) created: RangeInclusive<Timestamp>,
+    pub(crate) sequences: RangeInclusive<u64>,
+    pub(crate) stored_at: RangeInclusive<Timestamp>,
 }
 
 impl ColumnSource {
@@ -202,7 +202,7 @@ impl LayoutColumn {
 }
 
 impl TableLayout {
-    pub(in crate::sinks) fn new(settings: &TableSettings) -> Self {
+    pub fn new(settings: &TableSettings) -> Self {
         if settings.ledger().is_some() {
             return Self::with_ledger(settings);
         }
@@ -312,7 +312,7 @@ impl TableLayout {
     }
 
     /// Returns whether jetsink knows enough about the columns to create the table.
-    pub(in crate::sinks) fn is_creatable(&self) -> bool {
+    pub fn is_creatable(&self) -> bool {
         self.is_builtin
             || self.columns.iter().any(|column| {
                 column.options.data_type.is_some() && column.source != ColumnSource::Deleted
@@ -320,7 +320,7 @@ impl TableLayout {
     }
 
     /// Returns whether a missing value in this column gets the column's default.
-    pub(in crate::sinks) fn uses_default(&self, name: &str) -> bool {
+    pub fn uses_default(&self, name: &str) -> bool {
         self.columns
             .iter()
             .any(|column| column.name == name && column.options.use_default)
@@ -333,7 +333,7 @@ impl TableLayout {
     }
 
     /// Returns whether a message has a row for each item of an array.
-    pub(in crate::sinks) const fn has_items(&self) -> bool {
+    pub const fn has_items(&self) -> bool {
         self.rows.is_some()
     }
 
@@ -376,12 +376,12 @@ impl TableLayout {
     }
 
     /// Returns the names of the columns.
-    pub(in crate::sinks) fn names(&self) -> impl Iterator<Item = &str> {
+    pub fn names(&self) -> impl Iterator<Item = &str> {
         self.columns.iter().map(|column| column.name.as_str())
     }
 
     /// Returns whether messages can supply the values of this column of the table.
-    pub(in crate::sinks) fn can_write(&self, column: &str) -> bool {
+    pub fn can_write(&self, column: &str) -> bool {
         self.follows_source || self.names().any(|name| name.eq_ignore_ascii_case(column))
     }
 
@@ -409,7 +409,7 @@ impl TableLayout {
     }
 
     /// Returns the columns that no two rows may share.
-    pub(in crate::sinks) fn unique(&self) -> Vec<&str> {
+    pub fn unique(&self) -> Vec<&str> {
         if self.key.is_empty() {
             let identity = [
                 ColumnSource::Stream,
@@ -427,12 +427,12 @@ impl TableLayout {
     }
 
     /// Returns how many of the [unique](Self::unique) columns can hold long values.
-    pub(in crate::sinks) fn long_key_columns(&self) -> usize {
+    pub fn long_key_columns(&self) -> usize {
         self.key.len().max(1)
     }
 
     /// Returns the columns that say which of two messages is newer, for tables with a `key`.
-    pub(in crate::sinks) fn version(&self) -> Vec<&str> {
+    pub fn version(&self) -> Vec<&str> {
         [ColumnSource::StreamCreated, ColumnSource::StreamSequence]
             .iter()
             .filter_map(|source| self.column_of(source))
@@ -441,20 +441,20 @@ impl TableLayout {
 
     /// Returns the columns that say which of two rows of a key wins: the newer message, then the
     /// later item.
-    pub(in crate::sinks) fn precedence(&self) -> Vec<&str> {
+    pub fn precedence(&self) -> Vec<&str> {
         let mut columns = self.version();
         columns.extend(self.column_of(&ColumnSource::ItemIndex));
         columns
     }
 
     /// Returns the column with the time at which the stream stored a message.
-    pub(in crate::sinks) fn timestamp(&self) -> Option<&str> {
+    pub fn timestamp(&self) -> Option<&str> {
         self.column_of(&ColumnSource::Timestamp)
     }
 
     /// Returns the positions of stream, sequence and time among the columns, if these tell the rows
     /// apart.
-    pub(in crate::sinks) fn identity(&self) -> Option<[usize; 3]> {
+    pub fn identity(&self) -> Option<[usize; 3]> {
         let position = |source| {
             let wanted = self.column_of(&source)?;
             self.names().position(|name| name == wanted)
@@ -469,11 +469,7 @@ impl TableLayout {
 
     /// Returns the SQL condition for the rows within these ranges. `time` turns an RFC 3339 time
     /// into an SQL literal.
-    pub(in crate::sinks) fn condition(
-        &self,
-        scope: &MessageRanges<'_>,
-        time: fn(&str) -> String,
-    ) -> String {
+    pub fn condition(&self, scope: &MessageRanges<'_>, time: fn(&str) -> String) -> String {
         let timestamp = |time_of: Timestamp| time(&time_text(time_of));
         let parts = self.columns.iter().filter_map(|column| {
             let value = match column.source {

@@ -1,4 +1,4 @@
-//! The code that the SQL sinks share (docs/guides/tables.md).
+//! The code that the SQL sinks share (docs/guides/tables.md). Start at [`SqlSettings`].
 //!
 //! | modules | job |
 //! |---|---|
@@ -16,21 +16,16 @@
 //! | `lookup` | finds the messages that a table has already |
 //! | `ledger` | writes into an application's tables, which have no columns of jetsink |
 //! | `load_again` | what `--load-again` must know about a ledger or a table of parents |
-//! | `audit`, `read_back`, `fill`, `sql_fill` | serve `jetsink audit` |
+//! | `audit`, `read_back`, `sql_fill` | serve `jetsink audit` |
 //! | `additions`, `payload_update`, `widening` | add a column, or give the SQL that fills or widens one |
 //! | `dependents` | finds what would break if a column got another type |
-//! | `catalog`, `sql_catalog`, `features`, `repair` | describe tables to `jetsink columns` and `jetsink init` |
-//! | `outline`, `sql_sink`, `sql_failure`, `connection_limits` | what the daemon and the commands ask of such a sink |
-//! | `sql_text` | the one tokenizer of SQL |
+//! | `sql_catalog` | describes tables to `jetsink columns` and `jetsink init` |
 
 mod additions;
 mod audit;
-pub(crate) mod catalog;
-pub(crate) mod checked;
+pub mod checked;
 mod column_type;
-pub(crate) mod connection_limits;
 mod convert;
-#[cfg(feature = "object_store")]
 mod declared;
 mod deletes;
 mod dependents;
@@ -38,27 +33,23 @@ mod dialect;
 mod encoder;
 mod epochs;
 mod existing;
-pub(crate) mod features;
-pub(super) mod fill;
 mod history;
 mod insert_limit;
 mod layout;
-pub(in crate::sinks) mod ledger;
-pub(in crate::sinks) mod lifecycle;
+pub mod ledger;
+pub mod lifecycle;
 mod load_again;
-pub(in crate::sinks) mod locks;
+pub mod locks;
 mod lookup;
 mod mapping;
 mod new_fields;
 mod normal_form;
-pub(in crate::sinks) mod optimistic;
+pub mod optimistic;
 mod options;
-pub(super) mod outline;
 mod parents;
 mod payload_update;
 mod preview;
 mod read_back;
-pub(crate) mod repair;
 mod requirements;
 mod review;
 mod routing;
@@ -70,49 +61,41 @@ mod settings;
 mod sink;
 mod sql;
 mod sql_catalog;
-pub(crate) mod sql_failure;
 mod sql_fill;
 mod sql_settings;
-pub(crate) mod sql_sink;
-pub(crate) mod sql_text;
 mod storable;
 mod version;
 mod widening;
 
-#[cfg(feature = "object_store")]
-pub(crate) use declared::DeclaredColumns;
-pub use options::ColumnOptions;
+pub use declared::DeclaredColumns;
 pub use settings::TableSettings;
 
-pub(in crate::sinks) use self::sql_catalog::unfit_table;
-pub(in crate::sinks) use self::sql_fill::Update;
-pub(in crate::sinks) use audit::{AuditConnection, RowVisitor};
-pub(in crate::sinks) use column_type::{
-    ColumnType, DurationKind, Elements, Entries, IntegerRange, TupleElement,
-};
-pub(in crate::sinks) use convert::time::{TimeLimits, TimeReader};
-pub(in crate::sinks) use convert::{
-    ColumnValue, Repertoire, RowConverter, TextRules, WarnedColumns,
-};
-#[cfg(feature = "object_store")]
-pub(in crate::sinks) use declared::{DeclaredColumn, ValueBuffer, ValueReader};
-pub(in crate::sinks) use deletes::Replacement;
-pub(in crate::sinks) use dependents::{Dependence, RetypedColumn, first_texts};
-pub(in crate::sinks) use dialect::{Dialect, LedgerDialect, Syntax};
-pub(in crate::sinks) use existing::{TableColumn, TableSchema};
-pub(in crate::sinks) use insert_limit::InsertLimit;
-pub(in crate::sinks) use layout::{ITEM_INDEX, TableLayout};
-pub(in crate::sinks) use lookup::{Lookup, LookupQueries, StoredMessage};
-pub(in crate::sinks) use normal_form::{KeySyntax, NormalForm, PADDED_NUMBER};
-pub(in crate::sinks) use parents::Literals;
-pub(in crate::sinks) use payload_update::{PayloadSyntax, json_path, number_pattern};
-pub(in crate::sinks) use read_back::{IntegerRow, TableReader, next_in_time};
-pub(in crate::sinks) use requirements::{TableProblem, nullable_warning};
-pub(in crate::sinks) use row_key::TimePrecision;
-pub(in crate::sinks) use rows::{BatchRows, Lack, MessageValue};
-pub(in crate::sinks) use search::RefusalSearch;
-pub(in crate::sinks) use session_slot::{SessionSlot, TakenSession};
-pub(in crate::sinks) use sink::{Database, IntegerRows, TableSink, TestRow};
-pub(in crate::sinks) use sql::{list, literal, qualified, quoted};
-pub(in crate::sinks) use sql_settings::{SqlSettings, SqlSinkProfile};
-pub(in crate::sinks) use version::RowVersion;
+pub use self::sql_catalog::unfit_table;
+pub use self::sql_fill::Update;
+pub use audit::{AuditConnection, RowVisitor};
+pub use column_type::{ColumnType, DurationKind, Elements, Entries, IntegerRange, TupleElement};
+pub use convert::time::{TimeLimits, TimeReader};
+pub use convert::{ColumnValue, Repertoire, RowConverter, TextRules, WarnedColumns};
+pub use declared::{DeclaredColumn, ValueBuffer, ValueReader};
+pub use deletes::Replacement;
+pub use dependents::{Dependence, RetypedColumn, first_texts};
+pub use dialect::{Dialect, LedgerDialect, Syntax};
+pub use existing::{TableColumn, TableSchema};
+pub use insert_limit::InsertLimit;
+pub use layout::{ITEM_INDEX, TableLayout};
+pub use lookup::{Lookup, LookupQueries, StoredMessage};
+pub use normal_form::{KeySyntax, NormalForm, PADDED_NUMBER};
+pub use parents::Literals;
+pub use payload_update::{PayloadSyntax, json_path, number_pattern};
+pub(crate) use read_back::TableReader;
+pub use read_back::{IntegerRow, next_in_time};
+pub use requirements::{TableProblem, nullable_warning};
+pub use row_key::TimePrecision;
+pub use rows::{BatchRows, Lack, MessageValue};
+pub use search::RefusalSearch;
+pub use session_slot::{SessionSlot, TakenSession};
+pub(crate) use sink::TableSink;
+pub use sink::{Database, IntegerRows, TestRow};
+pub use sql::{list, literal, qualified, quoted};
+pub use sql_settings::{Sql, SqlSettings, SqlSinkProfile};
+pub use version::RowVersion;

@@ -2,21 +2,21 @@
 
 use std::time::Duration;
 
+use jetsink_diagnostics::Finding;
+use jetsink_disposition::Fault;
+use jetsink_jetstream::preflight::DestinationHistory;
+use jetsink_sinks_contract::DestinationCheck;
+use jetsink_sinks_contract::sql::failure::SqlFailure;
 use tokio::time::timeout;
 
 use super::{Dialect, SqlSettings, TableLayout, TableSchema, unfit_table};
-use crate::diagnostics::Finding;
-use crate::disposition::Fault;
-use crate::jetstream::preflight::DestinationHistory;
-use crate::sinks::DestinationCheck;
-use crate::sinks::table::sql_failure::SqlFailure;
 
 /// The timeout for all statements that inspect or prepare one table. It does not include
 /// connecting, which can take a timeout for each of several hosts.
 const INSPECTION_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A connection, and what it has last read about one table.
-pub(in crate::sinks) trait TableInspector: Send {
+pub trait TableInspector: Send {
     fn sink(&self) -> &dyn SqlSettings;
 
     fn dialect(&self) -> Dialect<'static> {
@@ -74,7 +74,7 @@ pub(in crate::sinks) trait TableInspector: Send {
 }
 
 /// Compares the table with the settings, and changes nothing.
-pub(in crate::sinks) async fn inspect(
+pub async fn inspect(
     database: &mut impl TableInspector,
     stream: &str,
 ) -> Result<DestinationCheck, SqlFailure> {
@@ -83,7 +83,7 @@ pub(in crate::sinks) async fn inspect(
 
 /// Reads the table, and fails unless jetsink can write to it. With `may_change`, it first creates
 /// the table or adds columns. Returns whether it has created the table.
-pub(in crate::sinks) async fn prepare(
+pub async fn prepare(
     database: &mut impl TableInspector,
     may_change: bool,
 ) -> Result<bool, SqlFailure> {
@@ -104,7 +104,7 @@ pub(in crate::sinks) async fn prepare(
 }
 
 /// Runs a step with [`INSPECTION_TIMEOUT`], after which the database at `location` counts as down.
-pub(in crate::sinks) fn in_time<T, E: From<Fault>>(
+pub fn in_time<T, E: From<Fault>>(
     location: String,
     step: impl Future<Output = Result<T, E>> + Send,
 ) -> impl Future<Output = Result<T, E>> + Send {

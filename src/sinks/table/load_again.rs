@@ -1,21 +1,23 @@
 //! The lists of stored messages that an SQL sink can have: a ledger, or a table of parents.
 
-use super::sql_settings::{SqlSettings, each_table, ledger};
-use crate::delivery::BoxFuture;
-use crate::jetstream::preflight::DestinationHistory;
-use crate::message::envelope::SourceNames;
-use crate::sinks::table::sql_failure::SqlFailure;
-use crate::sinks::{ListedData, MessageList, OpenError};
+use jetsink_delivery::BoxFuture;
+use jetsink_jetstream::preflight::DestinationHistory;
+use jetsink_message::envelope::SourceNames;
+use jetsink_sinks_contract::sql::failure::SqlFailure;
+use jetsink_sinks_contract::{ListedData, MessageList, OpenError};
 
-impl<S: SqlSettings + Clone> MessageList for S {
+use super::Sql;
+use super::sql_settings::{SqlSettings, each_table, ledger};
+
+impl<S: SqlSettings + Clone> MessageList for Sql<S> {
     fn listed_data<'a>(
         &'a self,
         source: &'a SourceNames,
     ) -> BoxFuture<'a, Result<ListedData, OpenError>> {
         Box::pin(async move {
-            Ok(match ledger(self) {
+            Ok(match ledger(&self.0) {
                 Some(ledger) => Box::pin(ledger.listed_data(source)).await?,
-                None => Box::pin(parents_without_items(self, source)).await?,
+                None => Box::pin(parents_without_items(&self.0, source)).await?,
             })
         })
     }
@@ -26,7 +28,7 @@ impl<S: SqlSettings + Clone> MessageList for S {
         first: u64,
     ) -> BoxFuture<'a, Result<(), OpenError>> {
         Box::pin(async move {
-            if let Some(ledger) = ledger(self) {
+            if let Some(ledger) = ledger(&self.0) {
                 Box::pin(ledger.forget(source, first)).await?;
             }
             Ok(())

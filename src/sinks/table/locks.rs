@@ -6,33 +6,32 @@
 
 use std::time::Duration;
 
+use jetsink_disposition::Fault;
+use jetsink_sinks_kit::driver::Call;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::disposition::Fault;
-use crate::sinks::kit::driver::Call;
-
 /// The usual timeout. Short locks are normal, for example between two daemons.
-pub(in crate::sinks) const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
+pub const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time after a lock timeout during which transactions do not wait for locks.
 const CONTENTION_LIFETIME: Duration = Duration::from_secs(60);
 
 /// Remembers when a write to the table last ran into the lock timeout.
 #[derive(Debug, Default)]
-pub(in crate::sinks) struct LockContention {
+pub struct LockContention {
     timed_out_at: Mutex<Option<Instant>>,
 }
 
 impl LockContention {
     /// Returns whether the next transaction must use the shortest timeout that the server has.
-    pub(in crate::sinks) fn are_contended(&self) -> bool {
+    pub fn are_contended(&self) -> bool {
         let timed_out_at = *self.timed_out_at.lock();
         timed_out_at.is_some_and(|time| time.elapsed() < CONTENTION_LIFETIME)
     }
 
     /// Records a failed write whose transaction `began` at this time. During contention, it tells
     /// the caller that the write has met a lock.
-    pub(in crate::sinks) fn note_failure(&self, call: &Call<'_>, fault: &Fault, began: Instant) {
+    pub fn note_failure(&self, call: &Call<'_>, fault: &Fault, began: Instant) {
         if !fault.is_throttling() {
             return;
         }

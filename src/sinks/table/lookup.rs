@@ -6,6 +6,7 @@
 
 use std::ops::Range;
 
+use jetsink_base::clock::Timestamp;
 use rustc_hash::FxHashMap;
 
 use super::convert::{ColumnValue, RowConverter};
@@ -16,7 +17,6 @@ use super::rows::BatchRows;
 use super::sink::IntegerRows;
 use super::sql::{list, literal, quoted};
 use super::version::RowVersion;
-use crate::base::clock::Timestamp;
 
 const SEQUENCES_PER_QUERY: usize = 1000;
 /// Each condition is a `SELECT` of a union, and SQLite allows 500 of those.
@@ -27,14 +27,14 @@ pub(super) const MAX_CONDITION_BYTES: usize = 8 << 10;
 
 /// A message that would change nothing, since the table has all its rows. With `key`, those rows
 /// can also be from newer messages.
-pub(in crate::sinks) struct StoredMessage {
-    pub(in crate::sinks) position: usize,
+pub struct StoredMessage {
+    pub position: usize,
     /// With `key`: the versions of the stored rows.
-    pub(in crate::sinks) versions: Vec<RowVersion>,
+    pub versions: Vec<RowVersion>,
 }
 
 /// Plans lookups in one table, as the table was when it was read.
-pub(in crate::sinks) struct Lookup {
+pub struct Lookup {
     table: String,
     layout: TableLayout,
     /// The position and the quoted name of each column of the unique index.
@@ -44,7 +44,7 @@ pub(in crate::sinks) struct Lookup {
 }
 
 /// One lookup in progress. The caller runs each [query](Self::next_query) and notes its result.
-pub(in crate::sinks) struct LookupQueries<'a> {
+pub struct LookupQueries<'a> {
     lookup: &'a Lookup,
     rows: &'a BatchRows,
     wanted: LookupTargets<'a>,
@@ -70,7 +70,7 @@ struct WantedMessage<'a> {
 
 impl Lookup {
     /// Prepares lookups in `table`, whose name is quoted already.
-    pub(in crate::sinks) fn new(
+    pub fn new(
         dialect: &Dialect<'_>,
         table: &str,
         layout: &TableLayout,
@@ -95,7 +95,7 @@ impl Lookup {
     ///
     /// `has_value(position, quoted_name, value)` returns the SQL condition that a column equals the
     /// value, or `None` if the column cannot hold that value.
-    pub(in crate::sinks) fn begin<'a>(
+    pub fn begin<'a>(
         &'a self,
         rows: &'a BatchRows,
         positions: &[usize],
@@ -189,7 +189,7 @@ impl Lookup {
 
 impl LookupQueries<'_> {
     /// Returns the query to run next, or `None` when the lookup is complete.
-    pub(in crate::sinks) fn next_query(&self) -> Option<String> {
+    pub fn next_query(&self) -> Option<String> {
         let part = self.parts.last()?.clone();
         match &self.wanted {
             LookupTargets::Messages(messages) => {
@@ -199,14 +199,14 @@ impl LookupQueries<'_> {
         }
     }
 
-    pub(in crate::sinks) fn note_result(&mut self, rows: IntegerRows) {
+    pub fn note_result(&mut self, rows: IntegerRows) {
         self.parts.pop();
         self.found.extend(rows);
     }
 
     /// Notes that the database cannot read a value of the query, such as an unknown member of an
     /// enum. The query is halved until that row is alone, and the row counts as not stored.
-    pub(in crate::sinks) fn note_invalid_value(&mut self) {
+    pub fn note_invalid_value(&mut self) {
         if let Some(part) = self.parts.pop().filter(|part| part.len() > 1) {
             let middle = part.start.midpoint(part.end);
             self.parts.extend([part.start..middle, middle..part.end]);
@@ -214,7 +214,7 @@ impl LookupQueries<'_> {
     }
 
     /// Returns the stored messages, in the order of their positions.
-    pub(in crate::sinks) fn finish(self) -> Vec<StoredMessage> {
+    pub fn finish(self) -> Vec<StoredMessage> {
         match &self.wanted {
             LookupTargets::Messages(messages) => self.stored_by_identity(messages),
             LookupTargets::Rows(rows) => self.stored_by_condition(rows),

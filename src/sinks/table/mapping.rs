@@ -3,10 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use jetsink_base::value::Checks;
+use jetsink_message::expression::RowExpression;
+
 use super::layout::{DELETED, ITEM_INDEX, TableLayout};
 use super::ledger::LedgerKeys;
-use crate::base::value::Checks;
-use crate::message::expression::RowExpression;
 
 /// The keys `rows`, `parent_key`, `tables`, `delete_when`, `ledger` and `sql`, and the columns
 /// whose value is no bare field path.

@@ -6,14 +6,15 @@
 
 use std::borrow::Cow;
 
+use jetsink_base::json::Members;
+use jetsink_disposition::Refusal;
+use jetsink_message::expression::{Operand, RowExpression};
+use jetsink_message::proposal::names::{is_field_name, letters_of, toml_key, toml_string};
+use jetsink_message::record::{FieldPath, FieldTree, PathStep, child_path, follow};
+
 use super::existing::{TableColumn, TableSchema};
 use super::rows::BatchRows;
 use super::settings::TableSettings;
-use crate::base::json::Members;
-use crate::disposition::Refusal;
-use crate::message::expression::{Operand, RowExpression};
-use crate::message::proposal::names::{is_field_name, letters_of, toml_key, toml_string};
-use crate::message::record::{FieldPath, FieldTree, PathStep, child_path, follow};
 
 /// A proposal matches no deeper field with a column either.
 const MAX_DEPTH: usize = 3;

@@ -7,24 +7,25 @@
 //! known name. Inspecting the rows instead could take too long, and a single row from another
 //! writer would switch the form off.
 
+use jetsink_base::value::DataType;
+use jetsink_diagnostics::{Code, Finding};
+
 use super::column_type::ColumnType;
 use super::deletes::Replacement;
 use super::dialect::Dialect;
 use super::existing::TableSchema;
 use super::layout::{ColumnSource, LayoutColumn, TableLayout};
 use super::sql::{list, quoted};
-use crate::base::value::DataType;
-use crate::diagnostics::{Code, Finding};
 
 /// How many rows a check reads, so that it stays short.
 const SAMPLE_ROWS: usize = 100_000;
 const UUID_CHARACTERS: usize = 36;
 /// A regular expression for a number whose fraction ends in a zero.
-pub(in crate::sinks) const PADDED_NUMBER: &str = "'^-?(0|[1-9][0-9]*)[.][0-9]*0$'";
+pub const PADDED_NUMBER: &str = "'^-?(0|[1-9][0-9]*)[.][0-9]*0$'";
 
 /// A kind of value that has several spellings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::sinks) enum NormalForm {
+pub enum NormalForm {
     /// In lower case, with hyphens.
     Uuids,
     /// Without an exponent, and without zeros at the end of a fraction.
@@ -33,29 +34,29 @@ pub(in crate::sinks) enum NormalForm {
 
 /// The SQL for normal forms, as one database spells it.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::sinks) struct KeySyntax {
+pub struct KeySyntax {
     /// The condition that a column matches [`PADDED_NUMBER`].
-    pub(in crate::sinks) is_padded: fn(&str) -> String,
+    pub is_padded: fn(&str) -> String,
     /// The SQL that strips trailing zeros from a column, and then a trailing decimal point.
-    pub(in crate::sinks) without_padding: fn(&str) -> String,
-    pub(in crate::sinks) concat: fn(&[String]) -> String,
+    pub without_padding: fn(&str) -> String,
+    pub concat: fn(&[String]) -> String,
     /// A constraint that always holds, and has the mark in its text.
-    pub(in crate::sinks) constraint: fn(&str) -> String,
+    pub constraint: fn(&str) -> String,
     /// Whether `ALTER TABLE` can add the constraint. If not, the mark is the name of an empty
     /// index.
-    pub(in crate::sinks) can_add_constraints: bool,
+    pub can_add_constraints: bool,
 }
 
 /// A search for keys in other spellings.
-pub(in crate::sinks) struct SpellingCheck {
+pub(crate) struct SpellingCheck {
     /// The query that counts such keys.
-    pub(in crate::sinks) query: String,
+    pub(crate) query: String,
     /// What to report if the count is not 0.
-    pub(in crate::sinks) finding: Finding,
+    pub(crate) finding: Finding,
 }
 
 impl KeySyntax {
-    pub(in crate::sinks) const STANDARD: Self = Self {
+    pub const STANDARD: Self = Self {
         is_padded: |column| format!("{column} REGEXP {PADDED_NUMBER}"),
         without_padding: |column| {
             format!("trim(TRAILING '.' FROM trim(TRAILING '0' FROM {column}))")
@@ -91,7 +92,7 @@ impl NormalForm {
     const ALL: [Self; 2] = [Self::Uuids, Self::Numbers];
 
     /// Returns the forms whose marks are in this SQL, which defines a table.
-    pub(in crate::sinks) fn marked_in(definition: &str) -> Vec<Self> {
+    pub fn marked_in(definition: &str) -> Vec<Self> {
         let forms = Self::ALL.into_iter();
         forms
             .filter(|form| definition.contains(form.mark()))
@@ -160,7 +161,7 @@ impl Dialect<'_> {
 
     /// Returns a check for each form that the key needs and the table `name` lacks. `name` is
     /// quoted already.
-    pub(in crate::sinks) fn spelling_checks(
+    pub(crate) fn spelling_checks(
         &self,
         name: &str,
         table: Option<&TableSchema>,

@@ -9,14 +9,15 @@
 
 use std::collections::BTreeMap;
 
+use jetsink_base::value::{Checks, DataType};
+use jetsink_disposition::Refusal;
+
 use super::convert::{ColumnValue, RowConverter};
 use super::layout::{ColumnSource, DELETED, TableLayout};
 use super::mapping::RowMapping;
 use super::rows::BatchRows;
 use super::settings::TableSettings;
 use super::sql::{list, quoted};
-use crate::base::value::{Checks, DataType};
-use crate::disposition::Refusal;
 
 const SUFFIX: &str = "_parents";
 /// PostgreSQL truncates longer names, which could give both tables the same name.
@@ -24,11 +25,11 @@ pub(super) const MAX_NAME_BYTES: usize = 63;
 
 /// For each row, its values as SQL literals, or the refusal for a value that does not fit its
 /// column.
-pub(in crate::sinks) type Literals = Vec<Result<Vec<String>, Refusal>>;
+pub type Literals = Vec<Result<Vec<String>, Refusal>>;
 
 /// A parent and the version of its newest message. Its items with older versions are to be deleted.
 #[derive(Debug)]
-pub(in crate::sinks) struct ParentVersion {
+pub(crate) struct ParentVersion {
     /// The SQL condition that selects the items of the parent.
     pub(super) items: String,
     /// The `stream_created` of the parent's newest message, as an SQL literal.
@@ -128,7 +129,7 @@ fn filter_columns<T: Clone>(
 impl RowConverter {
     /// Converts all rows to SQL literals. `spell` formats one value, given the position of its
     /// column.
-    pub(in crate::sinks) fn literals(
+    pub fn literals(
         &self,
         rows: &BatchRows,
         spell: impl Fn(usize, &ColumnValue<'_>) -> Result<String, Refusal>,
@@ -146,7 +147,7 @@ impl RowConverter {
 impl TableLayout {
     /// Returns an `UPDATE` for each parent, which clears its outdated items, marks them as deleted
     /// and gives them the parent's version. `deleted` is the SQL literal for true.
-    pub(in crate::sinks) fn delete_items_by_update(
+    pub(crate) fn delete_items_by_update(
         &self,
         table: &str,
         parents: &[ParentVersion],
@@ -174,7 +175,7 @@ impl TableLayout {
 
     /// Returns the `INSERT` that marks the outdated items of these parents as deleted in
     /// ClickHouse, where an inserted row with a higher version replaces the old row.
-    pub(in crate::sinks) fn delete_items_by_insert(
+    pub(crate) fn delete_items_by_insert(
         &self,
         table: &str,
         parents: &[ParentVersion],

@@ -4,15 +4,15 @@
 //! The statement skips a value that does not have the column's type, because some databases would
 //! store a rounded number or a 0 for it.
 
+use jetsink_base::value::{ColumnOptions, DataType};
+use jetsink_message::record::PathStep;
+use jetsink_sinks_contract::sql::sink::PayloadUpdate;
+
 use super::column_type::ColumnType;
 use super::dialect::Dialect;
 use super::layout::{ColumnSource, TableLayout};
-use super::options::ColumnOptions;
 use super::settings::TableSettings;
 use super::sql::{literal, quoted};
-use crate::base::value::DataType;
-use crate::message::record::PathStep;
-use crate::sinks::table::sql_sink::PayloadUpdate;
 
 const FLOAT_LIMIT: &str = "this database can round JSON numbers of more than 15 digits, so the SQL skips such numbers for a \
     decimal column, and a text column can get them rounded";
@@ -20,26 +20,26 @@ const TIME_LIMIT: &str = "the SQL takes RFC 3339, and numbers in the column's un
 
 /// How a database reads a field of the JSON in a column.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::sinks) struct PayloadSyntax {
+pub struct PayloadSyntax {
     /// Returns the SQL for the field that these keys lead to in a column: a string without its
     /// quotes, another value as JSON, and NULL for `null` or a missing field.
-    pub(in crate::sinks) field_text: fn(&str, &[&str]) -> String,
+    pub field_text: fn(&str, &[&str]) -> String,
     /// Returns the condition that a text is a number. The second argument asks for a whole number.
-    pub(in crate::sinks) is_number: fn(&str, bool) -> String,
+    pub is_number: fn(&str, bool) -> String,
     /// Returns the SQL that lets a numeric column take such a text.
-    pub(in crate::sinks) as_number: fn(&str) -> String,
+    pub as_number: fn(&str) -> String,
     /// If the database reads JSON numbers as floats: returns the condition that such a text is short
     /// enough to be exact. The second argument is the column's number of decimal places.
-    pub(in crate::sinks) is_exact: Option<fn(&str, u8) -> String>,
+    pub is_exact: Option<fn(&str, u8) -> String>,
     /// Returns the SQL for a time, a UUID or JSON, which is NULL if the field does not fit. It takes
     /// the column, the keys and the options.
-    pub(in crate::sinks) other_value: fn(&str, &[&str], &ColumnOptions) -> Option<String>,
+    pub other_value: fn(&str, &[&str], &ColumnOptions) -> Option<String>,
     /// Returns the words of an update of a table, up to its first assignment.
-    pub(in crate::sinks) begin_update: fn(&str) -> String,
+    pub begin_update: fn(&str) -> String,
 }
 
 impl Dialect<'_> {
-    /// See [`SqlSink::update_from_payload`](crate::sinks::table::sql_sink::SqlSink::update_from_payload).
+    /// See [`SqlSink::update_from_payload`](jetsink_sinks_contract::sql::sink::SqlSink::update_from_payload).
     pub(super) fn update_from_payload(
         &self,
         settings: &TableSettings,
@@ -129,13 +129,13 @@ fn plain_key(step: &PathStep) -> Option<&str> {
 }
 
 /// Returns the literal of a JSON path, such as `'$."buyer"."name"'`.
-pub(in crate::sinks) fn json_path(keys: &[&str]) -> String {
+pub fn json_path(keys: &[&str]) -> String {
     let steps: String = keys.iter().map(|key| format!(".\"{key}\"")).collect();
     literal(&format!("${steps}"))
 }
 
 /// Returns the literal of a regular expression for a number without leading zeros.
-pub(in crate::sinks) const fn number_pattern(is_whole: bool) -> &'static str {
+pub const fn number_pattern(is_whole: bool) -> &'static str {
     if is_whole {
         "'^-?(0|[1-9][0-9]*)$'"
     } else {

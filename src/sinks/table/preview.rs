@@ -3,6 +3,11 @@
 
 use std::borrow::Cow;
 
+use jetsink_base::json;
+use jetsink_disposition::Refusal;
+use jetsink_message::record::Record;
+use jetsink_sinks_contract::{RowValue, SinkInput, TableRows};
+
 use super::column_type::ColumnType;
 use super::convert::{ColumnValue, RowConverter};
 use super::dialect::Dialect;
@@ -10,10 +15,6 @@ use super::existing::{TableColumn, TableSchema};
 use super::layout::{ColumnSource, TableLayout};
 use super::rows::Lack;
 use super::settings::TableSettings;
-use crate::base::json;
-use crate::disposition::Refusal;
-use crate::message::record::Record;
-use crate::sinks::{RowValue, SinkInput, TableRows};
 
 impl Dialect<'_> {
     /// Returns the schema that the configuration implies. A column without a known type has an
@@ -55,11 +56,7 @@ impl Dialect<'_> {
     ///
     /// # Errors
     /// The message would be refused.
-    pub(in crate::sinks) fn preview(
-        &self,
-        settings: &TableSettings,
-        record: &Record,
-    ) -> Result<TableRows, Refusal> {
+    pub fn preview(&self, settings: &TableSettings, record: &Record) -> Result<TableRows, Refusal> {
         let name = settings.table_of(record)?;
         let layout = TableLayout::new(&settings.for_stream(&record.source.stream));
         let rows = settings.rows(&layout, record)?;

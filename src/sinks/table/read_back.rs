@@ -7,6 +7,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_delivery::BoxFuture;
+use jetsink_message::record::Record;
+use jetsink_sinks_contract::{
+    ReadBack, ReadBackError, ReadScope, RecordShape, RecordTime, RecordVisitor, RowKey,
+    StoredRecord,
+};
 use tokio::time::timeout;
 
 use super::dialect::Dialect;
@@ -17,23 +24,16 @@ use super::row_key::KeyMaker;
 use super::settings::TableSettings;
 use super::sql::{literal, quoted};
 use super::sql_settings::SqlSettings;
-use crate::base::clock::Timestamp;
-use crate::delivery::BoxFuture;
-use crate::message::record::Record;
-use crate::sinks::{
-    ReadBack, ReadBackError, ReadScope, RecordShape, RecordTime, RecordVisitor, RowKey,
-    StoredRecord,
-};
 
 /// The longest wait for the next row of a query, which may have to scan a large table first.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A row of the query: sequence, timestamp in microseconds, number of items, number of rows.
 /// `None` is NULL, or a value that is not an integer. The ledger's entry of a `TRUNCATE` has no rows.
-pub(in crate::sinks) type IntegerRow = [Option<i64>; 4];
+pub type IntegerRow = [Option<i64>; 4];
 
 /// Reads the tables of a sink.
-pub(in crate::sinks) struct TableReader {
+pub(crate) struct TableReader {
     database: Arc<dyn SqlSettings>,
     dialect: Dialect<'static>,
     settings: TableSettings,
@@ -44,7 +44,7 @@ pub(in crate::sinks) struct TableReader {
 }
 
 impl TableReader {
-    pub(in crate::sinks) fn new(
+    pub(crate) fn new(
         database: Arc<dyn SqlSettings>,
         settings: &TableSettings,
         stream: &str,
@@ -244,7 +244,7 @@ fn record_of([sequence, time, items, rows]: IntegerRow, has_key: bool) -> Option
 }
 
 /// Waits for the next part of a query's result.
-pub(in crate::sinks) async fn next_in_time<T>(
+pub async fn next_in_time<T>(
     table: &str,
     next: impl Future<Output = T> + Send,
 ) -> Result<T, ReadBackError> {

@@ -2,6 +2,8 @@
 //! and the SQL with which the operator can repair that. A `Dialect` has a database's types and
 //! syntax. With the setting `rows`, each item of an array in the message gets a row.
 
+use jetsink_diagnostics::{Code, Finding};
+
 use super::additions::is_safe_to_add;
 use super::column_type::ColumnType;
 use super::convert::target_type;
@@ -10,7 +12,6 @@ use super::dialect::{Dialect, Syntax};
 use super::existing::{TableColumn, TableSchema};
 use super::layout::{BUILTIN, ColumnSource, ITEM_INDEX, STREAM_CREATED, TableLayout};
 use super::sql::{list, quoted};
-use crate::diagnostics::{Code, Finding};
 
 const LEDGER_OFFER: &str = ". To leave the table as it is, set ledger (docs/guides/own-tables.md), \
     as --propose-columns does. Otherwise the table must change";
@@ -20,14 +21,14 @@ const ADDITION_OFFER: &str = ". To add and fill a new column, run jetsink column
 /// A reason why jetsink cannot use a table, and the SQL that repairs it. The SQL is empty if no
 /// statement can do that.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::sinks) struct TableProblem {
-    pub(in crate::sinks) description: String,
-    pub(in crate::sinks) sql: String,
+pub struct TableProblem {
+    pub description: String,
+    pub sql: String,
 }
 
 impl TableProblem {
     /// Turns the problem into a warning. `run` is the text before the SQL, such as "run".
-    pub(in crate::sinks) fn finding(self, run: &str) -> Finding {
+    pub fn finding(self, run: &str) -> Finding {
         let remedy = if self.sql.is_empty() {
             String::new()
         } else {
@@ -38,7 +39,7 @@ impl TableProblem {
 }
 
 /// Returns the warning about a nullable column in the unique index.
-pub(in crate::sinks) fn nullable_warning(table: &str, column: &str, remedy: String) -> Finding {
+pub fn nullable_warning(table: &str, column: &str, remedy: String) -> Finding {
     let description = format!(
         "column {column} of table {table} is in the unique index and can be NULL: a message without this value can get a second row when it is \
          delivered again"
@@ -52,7 +53,7 @@ pub(in crate::sinks) fn nullable_warning(table: &str, column: &str, remedy: Stri
 impl Dialect<'_> {
     /// Returns the first problem that keeps jetsink from writing to the table `name`, which is
     /// quoted already. `table` is `None` if the table does not exist.
-    pub(in crate::sinks) fn missing(
+    pub fn missing(
         &self,
         name: &str,
         table: Option<&TableSchema>,

@@ -3,6 +3,11 @@
 
 use std::sync::Arc;
 
+use jetsink_base::value::{DataType, Digits};
+use jetsink_diagnostics::{Code, Finding};
+use jetsink_message::record::Record;
+use jetsink_sinks_contract::DestinationCheck;
+
 use super::column_type::ColumnType;
 use super::convert::RowConverter;
 use super::dialect::Dialect;
@@ -11,10 +16,6 @@ use super::layout::{BUILTIN, ColumnSource, LayoutColumn, TableLayout};
 use super::normal_form::holds_hyphenated_uuid;
 use super::settings::TableSettings;
 use super::widening::{NarrowColumn, whole_digits};
-use crate::base::value::{DataType, Digits};
-use crate::diagnostics::{Code, Finding};
-use crate::message::record::Record;
-use crate::sinks::DestinationCheck;
 
 /// What a column does with the declared values that it cannot hold.
 #[derive(Clone, Copy)]
@@ -26,7 +27,7 @@ enum Loss {
 impl Dialect<'_> {
     /// Adds the warnings about the table `name`, which is quoted already. Also gives `check` a
     /// function that tries sample messages against the table's types.
-    pub(in crate::sinks) fn review(
+    pub(crate) fn review(
         &self,
         name: &str,
         table: Option<&TableSchema>,

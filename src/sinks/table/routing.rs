@@ -1,12 +1,13 @@
 //! Picks the table of a message, for the setting `tables`.
 
+use jetsink_base::value::Checks;
+use jetsink_disposition::Refusal;
+use jetsink_jetstream::preflight::DestinationHistory;
+use jetsink_message::envelope::bucket_of;
+use jetsink_message::record::{Record, Template};
+use jetsink_sinks_contract::DestinationCheck;
+
 use super::settings::TableSettings;
-use crate::base::value::Checks;
-use crate::disposition::Refusal;
-use crate::jetstream::preflight::DestinationHistory;
-use crate::message::envelope::bucket_of;
-use crate::message::record::{Record, Template};
-use crate::sinks::DestinationCheck;
 
 /// Each table has its own connection.
 const MAX_TABLES: usize = 32;
@@ -52,13 +53,13 @@ impl TableRouter {
 
 impl TableSettings {
     /// Returns the table's name for messages to the operator.
-    pub(in crate::sinks) fn describe(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         format!("table {}", self.table)
     }
 
     /// Returns the name of the table. With the setting `sql`, the user's statements name the
     /// tables, so this is the name of the ledger, which records the applied messages.
-    pub(in crate::sinks) const fn shown_name(&self) -> &String {
+    pub const fn shown_name(&self) -> &String {
         match self.ledger() {
             Some(ledger) if self.has_sql() => ledger,
             Some(_) | None => &self.table,
@@ -66,7 +67,7 @@ impl TableSettings {
     }
 
     /// Returns the name of each table, in the order of [`TableRouter::route`].
-    pub(in crate::sinks) fn table_names(&self) -> &[String] {
+    pub fn table_names(&self) -> &[String] {
         match self.mapping.tables.as_slice() {
             [] => std::slice::from_ref(self.shown_name()),
             tables => tables,

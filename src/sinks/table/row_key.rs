@@ -1,6 +1,8 @@
 //! Computes the row key of a message as its table compares it, so that `jetsink audit` knows which
 //! messages share a row. It uses the table's actual column types, not the declared types.
 
+use jetsink_message::record::Record;
+use jetsink_sinks_contract::RowKey;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 
@@ -10,22 +12,20 @@ use super::convert::{ColumnValue, RowConverter, TextRules};
 use super::existing::{TableColumn, TableSchema};
 use super::layout::TableLayout;
 use super::settings::TableSettings;
-use crate::message::record::Record;
-use crate::sinks::RowKey;
 
 const NANOSECOND_DIGITS: u32 = 9;
 
 /// A database's treatment of fractional seconds.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::sinks) struct TimePrecision {
+pub struct TimePrecision {
     /// The fractional digits of a time type that is declared without a precision.
-    pub(in crate::sinks) default_digits: u32,
+    pub default_digits: u32,
     /// Whether the database rounds further digits, instead of cutting them off.
-    pub(in crate::sinks) rounds: bool,
+    pub rounds: bool,
 }
 
 impl TimePrecision {
-    pub(in crate::sinks) const TRUNCATED_SECONDS: Self = Self {
+    pub const TRUNCATED_SECONDS: Self = Self {
         default_digits: 0,
         rounds: false,
     };
@@ -189,9 +189,10 @@ fn stored_time(text: &str, type_name: &str, precision: TimePrecision) -> Option<
 
 #[cfg(test)]
 mod tests {
+    use jetsink_message::envelope::builder;
+
     use super::*;
-    use crate::sinks::table::{Repertoire, TimeLimits};
-    use crate::testing::builders;
+    use crate::{Repertoire, TimeLimits};
 
     const STRICT: TimeLimits = TimeLimits {
         reader: TimeReader::Strict,
@@ -220,7 +221,7 @@ mod tests {
             rounds: true,
         };
         let maker = KeyMaker::new(toml::from_str(settings).unwrap(), table, text, precision);
-        let envelope = builders::envelope(1).payload(format!(r#"{{"id":{value}}}"#));
+        let envelope = builder::envelope(1).payload(format!(r#"{{"id":{value}}}"#));
         maker.key(&Record::new(envelope.build())).unwrap()
     }
 

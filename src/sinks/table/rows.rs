@@ -9,11 +9,12 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Range;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_disposition::{Fault, Refusal};
+use jetsink_message::record::Record;
+
 use super::layout::{ColumnSource, TableLayout, time_text};
 use super::new_fields::NewField;
-use crate::base::clock::Timestamp;
-use crate::disposition::{Fault, Refusal};
-use crate::message::record::Record;
 
 /// The size limit for the result of [`BatchRows::as_test_row`].
 const MAX_TEST_ROW_BYTES: usize = 64 << 10;
@@ -22,7 +23,7 @@ const UNUSED_SEQUENCE: &[u8] = b"9223372036854775807";
 
 /// The rows of a batch.
 #[derive(Clone)]
-pub(in crate::sinks) struct BatchRows {
+pub struct BatchRows {
     /// The bytes of all values, without separators. The value that is being written is at the end.
     pub(super) bytes: Vec<u8>,
     /// The end and the kind of each value, row by row.
@@ -90,7 +91,7 @@ impl MessageValueKind {
 
 /// Why a column has no value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::sinks) enum Lack {
+pub enum Lack {
     /// The message has no such field.
     Absent,
     /// The field is `null`, or an object around it is.
@@ -101,7 +102,7 @@ pub(in crate::sinks) enum Lack {
 
 /// A value as the message has it.
 #[derive(Clone, Copy)]
-pub(in crate::sinks) enum MessageValue<'a> {
+pub enum MessageValue<'a> {
     Missing,
     /// Text without a JSON type, such as a subject or a header.
     Text(&'a str),
@@ -118,7 +119,7 @@ pub(in crate::sinks) enum MessageValue<'a> {
 }
 
 impl BatchRows {
-    pub(in crate::sinks) fn new(layout: &TableLayout) -> Self {
+    pub fn new(layout: &TableLayout) -> Self {
         Self {
             bytes: Vec::new(),
             cells: Vec::new(),
@@ -142,7 +143,6 @@ impl BatchRows {
     }
 
     /// Removes all rows, but keeps the allocated memory.
-    #[cfg(feature = "object_store")]
     pub(super) fn reset(&mut self, layout: &TableLayout) {
         self.bytes.clear();
         self.cells.clear();
@@ -154,7 +154,7 @@ impl BatchRows {
     }
 
     /// Returns the number of complete rows.
-    pub(in crate::sinks) fn len(&self) -> usize {
+    pub fn len(&self) -> usize {
         self.cells.len() / self.columns.max(1)
     }
 
@@ -168,12 +168,12 @@ impl BatchRows {
     }
 
     /// Returns the rows of the message at this position.
-    pub(in crate::sinks) fn of_message(&self, position: usize) -> Range<usize> {
+    pub fn of_message(&self, position: usize) -> Range<usize> {
         self.of_messages(position..position + 1)
     }
 
     /// Returns the rows of the messages at these positions.
-    pub(in crate::sinks) fn of_messages(&self, positions: Range<usize>) -> Range<usize> {
+    pub fn of_messages(&self, positions: Range<usize>) -> Range<usize> {
         let Some(ends) = &self.message_ends else {
             return positions;
         };
@@ -185,18 +185,18 @@ impl BatchRows {
     }
 
     /// Returns the position of the message that has this row.
-    pub(in crate::sinks) fn message_of(&self, row: usize) -> usize {
+    pub fn message_of(&self, row: usize) -> usize {
         let ends = self.message_ends.as_ref();
         ends.map_or(row, |ends| ends.partition_point(|end| *end <= row))
     }
 
     /// Returns the index of the item that has this row.
-    pub(in crate::sinks) fn item_of(&self, row: usize) -> usize {
+    pub(crate) fn item_of(&self, row: usize) -> usize {
         row.saturating_sub(self.of_message(self.message_of(row)).start)
     }
 
     /// Prefixes the refusal of a row with the index of its item, if the rows are items of an array.
-    pub(in crate::sinks) fn refusal_of(&self, row: usize, mut refusal: Refusal) -> Refusal {
+    pub fn refusal_of(&self, row: usize, mut refusal: Refusal) -> Refusal {
         if self.has_items {
             refusal.detail = format!("item {}: {}", self.item_of(row), refusal.detail);
         }
@@ -204,7 +204,7 @@ impl BatchRows {
     }
 
     /// Applies [`refusal_of`](Self::refusal_of) if the fault is a refusal.
-    pub(in crate::sinks) fn fault_of(&self, row: usize, fault: Fault) -> Fault {
+    pub fn fault_of(&self, row: usize, fault: Fault) -> Fault {
         if let Fault::Refused(refusal) = fault {
             Fault::Refused(self.refusal_of(row, refusal))
         } else {
@@ -213,23 +213,19 @@ impl BatchRows {
     }
 
     /// Returns whether a message was delivered before, so that the table can have its row already.
-    pub(in crate::sinks) const fn may_be_stored(&self) -> bool {
+    pub const fn may_be_stored(&self) -> bool {
         self.may_be_stored
     }
 
     /// Returns whether a transaction may go on without a message that has this fault.
-    pub(in crate::sinks) const fn can_leave_out(&self, fault: &Fault) -> bool {
+    pub const fn can_leave_out(&self, fault: &Fault) -> bool {
         let waits_alone = fault.is_missing_reference()
             || (matches!(fault, Fault::PlaceDown { .. }) && !self.keeps_key_order);
         matches!(fault, Fault::Refused(_)) || (waits_alone && !self.is_strict)
     }
 
     /// Returns whether one of these rows can lack the value of a column that then gets its default.
-    pub(in crate::sinks) fn may_need_defaults(
-        &self,
-        mut numbers: Range<usize>,
-        layout: &TableLayout,
-    ) -> bool {
+    pub fn may_need_defaults(&self, mut numbers: Range<usize>, layout: &TableLayout) -> bool {
         let uses_default = || {
             layout
                 .columns
@@ -249,7 +245,7 @@ impl BatchRows {
     }
 
     /// Returns the values of a row, in the order of the columns.
-    pub(in crate::sinks) fn row(&self, number: usize) -> impl Iterator<Item = MessageValue<'_>> {
+    pub fn row(&self, number: usize) -> impl Iterator<Item = MessageValue<'_>> {
         self.cells(number).map(|(kind, bytes)| {
             let text = || std::str::from_utf8(bytes).unwrap_or_default();
             match kind {
@@ -263,7 +259,7 @@ impl BatchRows {
     }
 
     /// Returns the positions of the columns that have no value in this row, for this reason.
-    pub(in crate::sinks) fn lacking(&self, row: usize, lack: Lack) -> impl Iterator<Item = usize> {
+    pub fn lacking(&self, row: usize, lack: Lack) -> impl Iterator<Item = usize> {
         let cells = self.cells(row).enumerate();
         cells.filter_map(move |(position, (kind, bytes))| {
             let is_null_body = matches!(kind, MessageValueKind::Body { .. }) && bytes == b"null";
@@ -274,7 +270,7 @@ impl BatchRows {
     }
 
     /// Returns the positions of the row's nulls as a text such as `(2)(5)`, which SQL can search.
-    pub(in crate::sinks) fn null_list(&self, row: usize) -> String {
+    pub fn null_list(&self, row: usize) -> String {
         let nulls = self.lacking(row, Lack::Null);
         nulls.fold(String::new(), |list, at| format!("{list}({at})"))
     }

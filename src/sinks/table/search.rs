@@ -9,14 +9,14 @@ use std::ops::Range;
 /// Chooses the range of messages for each write. The caller writes [`part`](Self::part) and notes
 /// the result, until no part is left.
 #[derive(Debug)]
-pub(in crate::sinks) struct RefusalSearch {
+pub struct RefusalSearch {
     remaining: Range<usize>,
     part_size: usize,
 }
 
 impl RefusalSearch {
     /// Begins a search whose first part has `part_size` messages.
-    pub(in crate::sinks) fn new(messages: Range<usize>, part_size: usize) -> Self {
+    pub fn new(messages: Range<usize>, part_size: usize) -> Self {
         Self {
             remaining: messages,
             part_size: part_size.max(1),
@@ -24,13 +24,13 @@ impl RefusalSearch {
     }
 
     /// Returns the messages to write next; `None` at the end.
-    pub(in crate::sinks) fn part(&self) -> Option<Range<usize>> {
+    pub fn part(&self) -> Option<Range<usize>> {
         let Range { start, end } = self.remaining;
         let part = start..end.min(start.saturating_add(self.part_size));
         (!part.is_empty()).then_some(part)
     }
 
-    pub(in crate::sinks) fn note_stored(&mut self) {
+    pub fn note_stored(&mut self) {
         self.note_first_stored(self.part_size);
     }
 
@@ -42,7 +42,7 @@ impl RefusalSearch {
 
     /// Notes that the part has failed, and shrinks the next part. If the part had a single message,
     /// skips and returns that message.
-    pub(in crate::sinks) fn note_failed(&mut self) -> Option<usize> {
+    pub fn note_failed(&mut self) -> Option<usize> {
         let part = self.part()?;
         self.part_size = part.len().div_ceil(4);
         if part.len() > 1 {

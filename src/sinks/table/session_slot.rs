@@ -3,15 +3,15 @@
 //! Each use takes the session out of its slot, and puts it back if it is still usable. So a
 //! cancelled use drops the session, whose late responses would confuse the next use.
 
+use jetsink_delivery::BoxFuture;
+use jetsink_disposition::Fault;
 use tokio::sync::{Mutex, MutexGuard};
 
 use super::optimistic::{EarlyInsert, Insertion};
-use crate::delivery::BoxFuture;
-use crate::disposition::Fault;
 
 type Connect<S> = dyn Fn() -> BoxFuture<'static, Result<S, Fault>> + Send + Sync;
 
-pub(in crate::sinks) struct SessionSlot<S> {
+pub struct SessionSlot<S> {
     idle: Mutex<Option<Idle<S>>>,
     connect: Box<Connect<S>>,
 }
@@ -33,16 +33,16 @@ impl<S> Idle<S> {
 }
 
 /// A session in use. Other uses wait until it is put back or dropped.
-pub(in crate::sinks) struct TakenSession<'a, S> {
-    pub(in crate::sinks) session: S,
+pub struct TakenSession<'a, S> {
+    pub session: S,
     /// The session was opened for this use. An older session can be dead, lead to a former primary,
     /// or know an earlier definition of the table.
-    pub(in crate::sinks) is_new: bool,
+    pub is_new: bool,
     idle: MutexGuard<'a, Option<Idle<S>>>,
 }
 
 impl<S: Send> SessionSlot<S> {
-    pub(in crate::sinks) fn new(first: S, connect: Box<Connect<S>>) -> Self {
+    pub fn new(first: S, connect: Box<Connect<S>>) -> Self {
         Self {
             idle: Mutex::new(Some(Idle::Ready(first))),
             connect,
@@ -50,12 +50,12 @@ impl<S: Send> SessionSlot<S> {
     }
 
     /// Takes the idle session, or connects.
-    pub(in crate::sinks) async fn take(&self) -> Result<TakenSession<'_, S>, Fault> {
+    pub async fn take(&self) -> Result<TakenSession<'_, S>, Fault> {
         self.take_from(self.idle.lock().await).await
     }
 
     /// Takes the idle session, and never connects.
-    pub(in crate::sinks) async fn take_idle(&self) -> Option<TakenSession<'_, S>> {
+    pub async fn take_idle(&self) -> Option<TakenSession<'_, S>> {
         let (taken, _) = self.take_for(None).await?;
         Some(taken)
     }
@@ -77,7 +77,7 @@ impl<S: Send> SessionSlot<S> {
 
     /// Takes the same session again if it `is_usable`, or else a new session. No other use comes
     /// between.
-    pub(in crate::sinks) async fn retake<'a>(
+    pub async fn retake<'a>(
         &self,
         mut taken: TakenSession<'a, S>,
         is_usable: bool,
@@ -88,7 +88,7 @@ impl<S: Send> SessionSlot<S> {
 
     /// Takes a session and runs a step that can be repeated. If an older session fails because it
     /// `is_stale`, the step runs once more in a new session. The outer error is that of connecting.
-    pub(in crate::sinks) async fn run<'a, T: Send, E: Send>(
+    pub async fn run<'a, T: Send, E: Send>(
         &'a self,
         step: impl for<'s> Fn(&'s mut TakenSession<'a, S>) -> BoxFuture<'s, Result<T, E>> + Send,
         is_stale: fn(&E) -> bool,
@@ -125,11 +125,11 @@ impl<S: Send> SessionSlot<S> {
 }
 
 impl<S> TakenSession<'_, S> {
-    pub(in crate::sinks) fn put_back(self) {
+    pub fn put_back(self) {
         self.put_back_if(true);
     }
 
-    pub(in crate::sinks) fn put_back_if(mut self, is_usable: bool) {
+    pub fn put_back_if(mut self, is_usable: bool) {
         *self.idle = is_usable.then_some(Idle::Ready(self.session));
     }
 

@@ -2,6 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use jetsink_base::value::{Checks, ColumnOptions, PipelineValues};
+use jetsink_disposition::Refusal;
+use jetsink_message::expression::RowExpression;
+use jetsink_message::record::{FieldPath, PayloadMode, Record, Template};
+use jetsink_sinks_contract::RecordKey;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -10,14 +15,9 @@ use super::epochs::Epochs;
 use super::layout::{ITEM_INDEX, TableLayout};
 use super::ledger::{ExistingRowSetting, LedgerKeys, SqlSetting};
 use super::mapping::RowMapping;
-use super::options::{ColumnOptions, ColumnSetting};
+use super::options::ColumnSetting;
 use super::routing::TableRouter;
 use super::rows::BatchRows;
-use crate::base::value::{Checks, PipelineValues};
-use crate::disposition::Refusal;
-use crate::message::expression::RowExpression;
-use crate::message::record::{FieldPath, PayloadMode, Record, Template};
-use crate::sinks::RecordKey;
 
 /// The table, and what jetsink writes into it. Put this into the settings of a sink with `#[serde(flatten)]`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -219,7 +219,7 @@ impl From<TableSettings> for TableKeys {
 
 impl TableSettings {
     /// Returns the field path or expression of each configured column.
-    pub(in crate::sinks) fn values(&self) -> BTreeMap<String, RowExpression> {
+    pub fn values(&self) -> BTreeMap<String, RowExpression> {
         let paths = self.columns.iter();
         let mut values = self.mapping.computed.clone();
         values.extend(paths.map(|(name, path)| (name.clone(), path.clone().into())));
@@ -237,7 +237,7 @@ impl TableSettings {
     }
 
     /// Checks the values, and notes the order in which the columns are written.
-    pub(in crate::sinks) fn check(&mut self, checks: &mut Checks<'_>) {
+    pub(crate) fn check(&mut self, checks: &mut Checks<'_>) {
         if self.table.is_empty() && !self.has_sql() {
             checks.missing("table", "write the name of the table");
         }
@@ -296,7 +296,7 @@ impl TableSettings {
     }
 
     /// Returns the settings that need to read the content of the payload.
-    pub(in crate::sinks) fn keys_reading_body(&self) -> Vec<String> {
+    pub(crate) fn keys_reading_body(&self) -> Vec<String> {
         let mapping = &self.mapping;
         let mut keys = Vec::new();
         for (name, value) in self.values() {
@@ -327,14 +327,14 @@ impl TableSettings {
 
     /// Returns the refusal for a message that can have no row, whatever the types of the columns
     /// are.
-    pub(in crate::sinks) fn refuses(&self, record: &Record) -> Option<Refusal> {
+    pub(crate) fn refuses(&self, record: &Record) -> Option<Refusal> {
         let layout = TableLayout::new(&self.for_stream(&record.source.stream));
         let table = self.table_of(record);
         table.and_then(|_| self.rows(&layout, record)).err()
     }
 
     /// Describes what the row key depends on. Returns `None` without `key`.
-    pub(in crate::sinks) fn record_key(&self) -> Option<RecordKey> {
+    pub(crate) fn record_key(&self) -> Option<RecordKey> {
         let layout = TableLayout::new(self);
         let mut key = layout.key_columns();
         let reads_subject = key.any(|column| column.source.reads(FieldPath::follows_from_subject));

@@ -1,19 +1,15 @@
 //! The SQL that the databases share: quoting, and the statements for a table.
 
+use jetsink_base::value::DataType;
+
 use super::dialect::Dialect;
 use super::existing::TableSchema;
 use super::layout::{ColumnSource, LayoutColumn, TableLayout};
-use crate::base::value::DataType;
 
 impl Dialect<'_> {
     /// Returns the SQL that creates the table. A configured column gets the type that it has in the
     /// existing table `old`, or else the declared one, or else the text type.
-    pub(in crate::sinks) fn create(
-        &self,
-        name: &str,
-        layout: &TableLayout,
-        old: Option<&TableSchema>,
-    ) -> String {
+    pub fn create(&self, name: &str, layout: &TableLayout, old: Option<&TableSchema>) -> String {
         let needed: Vec<_> = layout
             .unique()
             .into_iter()
@@ -54,8 +50,7 @@ impl Dialect<'_> {
     }
 
     /// Returns the name and the SQL type of each column of a new table.
-    #[cfg(feature = "postgres")]
-    pub(in crate::sinks) fn new_column_types<'l>(
+    pub fn new_column_types<'l>(
         &self,
         layout: &'l TableLayout,
     ) -> impl Iterator<Item = (&'l str, String)> {
@@ -99,7 +94,7 @@ impl TableLayout {
     /// Returns the `ON CONFLICT` clause of an insert into the table `name`, whose unique index has
     /// the columns `index`. A stored message changes nothing, and with `key` only a newer message
     /// replaces a row.
-    pub(in crate::sinks) fn on_conflict(&self, name: &str, index: &[String]) -> String {
+    pub fn on_conflict(&self, name: &str, index: &[String]) -> String {
         let target = list(index.iter().map(String::as_str));
         if self.key.is_empty() {
             return format!("ON CONFLICT ({target}) DO NOTHING");
@@ -127,7 +122,7 @@ impl TableLayout {
     }
 
     /// Returns a query that tells whether jetsink has written into the table `name`.
-    pub(in crate::sinks) fn has_rows(&self, name: &str, stream: &str) -> String {
+    pub(crate) fn has_rows(&self, name: &str, stream: &str) -> String {
         let condition = match self.column_of(&ColumnSource::Stream) {
             Some(column) => format!("{} = {}", quoted(column), literal(stream)),
             None => format!(
@@ -140,7 +135,7 @@ impl TableLayout {
 
     /// Returns the query that counts the messages whose rows in the table `name` match the
     /// condition.
-    pub(in crate::sinks) fn count_messages(&self, name: &str, condition: &str) -> String {
+    pub(crate) fn count_messages(&self, name: &str, condition: &str) -> String {
         let counted = if self.has_items() {
             format!(
                 "DISTINCT {}",
@@ -153,28 +148,28 @@ impl TableLayout {
     }
 
     /// Returns the quoted column names, separated by commas.
-    pub(in crate::sinks) fn columns_in_sql(&self) -> String {
+    pub fn columns_in_sql(&self) -> String {
         list(self.names())
     }
 }
 
 /// Quotes the names, and joins them with commas.
-pub(in crate::sinks) fn list<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
+pub fn list<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     names.into_iter().map(quoted).collect::<Vec<_>>().join(", ")
 }
 
 /// Quotes an SQL identifier.
-pub(in crate::sinks) fn quoted(name: &str) -> String {
+pub fn quoted(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
 /// Quotes each part of a table name such as `schema.table`.
-pub(in crate::sinks) fn qualified(name: &str) -> String {
+pub fn qualified(name: &str) -> String {
     name.split('.').map(quoted).collect::<Vec<_>>().join(".")
 }
 
 /// Quotes a text as an SQL string. It does not escape backslashes, which NATS does not allow in
 /// names.
-pub(in crate::sinks) fn literal(text: &str) -> String {
+pub fn literal(text: &str) -> String {
     format!("'{}'", text.replace('\'', "''"))
 }

@@ -4,24 +4,25 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use jetsink_base::value::{DataType, Url};
+use jetsink_delivery::BoxFuture;
+use jetsink_disposition::Fault;
+use jetsink_sinks_contract::ReadBackError;
+use jetsink_sinks_contract::sql::catalog::{
+    CascadingKey, ColumnContent, ColumnFallback, ColumnSql, ExistingColumn, ExistingTable,
+    TableCatalog, TableSql,
+};
+use jetsink_sinks_contract::sql::connection_limits::{LimitedServer, ServerLimits};
+use jetsink_sinks_contract::sql::failure::{SqlFailure, SqlFailureCause};
+use jetsink_sinks_contract::sql::features::TableFeatures;
+use jetsink_sinks_sql_text::Grammar;
+
 use super::column_type::IntegerRange;
 use super::ledger::LedgerSetup;
 use super::lifecycle::in_time;
 use super::{
     ColumnType, Dialect, IntegerRow, SqlSettings, TableColumn, TableSchema, TableSettings, quoted,
 };
-use crate::base::value::{DataType, Url};
-use crate::delivery::BoxFuture;
-use crate::disposition::Fault;
-use crate::sinks::ReadBackError;
-use crate::sinks::table::catalog::{
-    CascadingKey, ColumnContent, ColumnFallback, ColumnSql, ExistingColumn, ExistingTable,
-    TableCatalog, TableSql,
-};
-use crate::sinks::table::connection_limits::{LimitedServer, ServerLimits};
-use crate::sinks::table::features::TableFeatures;
-use crate::sinks::table::sql_failure::{SqlFailure, SqlFailureCause};
-use crate::sinks::table::sql_text::Grammar;
 
 /// The catalog of the database that these settings name.
 #[derive(Debug)]
@@ -129,7 +130,7 @@ impl LimitedServer for SqlCatalog {
 }
 
 /// The failure for a table into which jetsink cannot write. `table` is `None` if it does not exist.
-pub(in crate::sinks) fn unfit_table(
+pub fn unfit_table(
     name: &str,
     table: Option<&TableSchema>,
     detail: impl Into<String>,

@@ -9,6 +9,13 @@
 
 use std::sync::Arc;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_delivery::BoxFuture;
+use jetsink_disposition::{Fault, Refusal};
+use jetsink_message::envelope::Identity;
+use jetsink_message::record::{PayloadMode, Record};
+use jetsink_sinks_contract::{ColumnFill, Filled, ReadBackError, ReadScope};
+
 use super::audit::AuditConnection;
 use super::convert::{ColumnValue, RowConverter};
 use super::encoder::RowEncoder;
@@ -20,29 +27,23 @@ use super::rows::BatchRows;
 use super::settings::TableSettings;
 use super::sql::quoted;
 use super::sql_settings::SqlSettings;
-use crate::base::clock::Timestamp;
-use crate::delivery::BoxFuture;
-use crate::disposition::{Fault, Refusal};
-use crate::message::envelope::Identity;
-use crate::message::record::{PayloadMode, Record};
-use crate::sinks::{ColumnFill, Filled, ReadBackError, ReadScope};
 
 /// A transaction locks its rows against the daemon, so it has no more statements than this.
 const UPDATES_PER_TRANSACTION: usize = 200;
 
 /// Sets one column of one row, if it is NULL.
-pub(in crate::sinks) struct Update {
+pub struct Update {
     /// The stream sequence of the message.
     sequence: u64,
     /// The column to set and its value; then the columns that identify the row, and their values.
-    pub(in crate::sinks) values: NamedValues,
+    pub values: NamedValues,
     /// A further SQL condition, with its `AND`.
     condition: String,
 }
 
 impl Update {
     /// Returns the `UPDATE`. `literals` has the SQL literal for each member of `values`.
-    pub(in crate::sinks) fn sql(&self, table: &str, literals: &[String]) -> String {
+    pub fn sql(&self, table: &str, literals: &[String]) -> String {
         let columns = self.values.iter().map(|(column, _)| quoted(column));
         let mut sql = String::new();
         for (column, literal) in columns.zip(literals) {

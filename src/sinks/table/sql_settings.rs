@@ -4,59 +4,62 @@
 //! with the setting `ledger`, which records applied messages in a separate table, is checked and
 //! opened by [`LedgerSetup`] instead.
 
+use std::borrow::Cow;
 use std::fmt;
+use std::ops::{Deref, DerefMut};
 use std::path::Path;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
+use jetsink_base::value::{Checks, Url};
+use jetsink_delivery::{BacklogStrategy, BoxFuture, Sink};
+use jetsink_disposition::{Fault, PartialOutages, Refusal};
+use jetsink_message::envelope::SourceNames;
+use jetsink_message::record::{Record, has_path_in_braces};
+use jetsink_sinks_contract::abilities::{Auditable, Tabular};
+use jetsink_sinks_contract::deletes::{BucketDeletes, DeleteHandling};
+use jetsink_sinks_contract::facts::names_in_use;
+use jetsink_sinks_contract::hazard::Hazard;
+use jetsink_sinks_contract::misreading::{Corrected, Misreading};
+use jetsink_sinks_contract::sql::catalog::TableCatalog;
+use jetsink_sinks_contract::sql::checked::CheckedSink;
+use jetsink_sinks_contract::sql::connection_limits::{ServerLimits, SinkConnections};
+use jetsink_sinks_contract::sql::failure::SqlFailure;
+use jetsink_sinks_contract::sql::sink::{PayloadUpdate, SqlSink};
+use jetsink_sinks_contract::{
+    Abilities, BatchDefaults, ColumnFill, ColumnLimits, DeliveryNeeds, DestinationCheck,
+    DestinationKind, FactsContext, LateWrite, OpenError, ReadBack, ReadBackError, ReadScope,
+    Sharing, Shorthand, SinkAddress, SinkFacts, SinkInput, SinkSettings, TableOutline, TableRows,
+};
+use schemars::{JsonSchema, Schema, SchemaGenerator};
+use serde::{Deserialize, Serialize};
 
-use super::checked::{CheckedSink, TableCheck, check_before_opening, summarize};
+use super::checked::{TableCheck, check_before_opening, summarize};
 use super::ledger::{ConnectionPurpose, LedgerConnection, LedgerSetup};
 use super::sql_catalog::SqlCatalog;
 use super::sql_fill::TableFill;
 use super::{
     AuditConnection, Database, Dialect, Replacement, TableReader, TableSettings, TableSink,
 };
-use crate::base::value::{Checks, Url};
-use crate::delivery::{BacklogStrategy, BoxFuture, Sink};
-use crate::disposition::{Fault, PartialOutages, Refusal};
-use crate::message::envelope::SourceNames;
-use crate::message::record::{Record, has_path_in_braces};
-use crate::sinks::abilities::{Auditable, Tabular};
-use crate::sinks::deletes::{BucketDeletes, DeleteHandling};
-use crate::sinks::facts::names_in_use;
-use crate::sinks::hazard::Hazard;
-use crate::sinks::misreading::{Corrected, Misreading};
-use crate::sinks::table::catalog::TableCatalog;
-use crate::sinks::table::connection_limits::{ServerLimits, SinkConnections};
-use crate::sinks::table::sql_failure::SqlFailure;
-use crate::sinks::table::sql_sink::{PayloadUpdate, SqlSink};
-use crate::sinks::{
-    Abilities, BatchDefaults, ColumnFill, ColumnLimits, DeliveryNeeds, DestinationCheck,
-    DestinationKind, FactsContext, LateWrite, OpenError, ReadBack, ReadBackError, ReadScope,
-    Sharing, Shorthand, SinkAddress, SinkFacts, SinkInput, SinkSettings, TableOutline, TableRows,
-};
 
 /// The facts about an SQL sink that depend neither on its settings nor on its SQL.
-pub(in crate::sinks) struct SqlSinkProfile {
-    pub(in crate::sinks) name: &'static str,
-    pub(in crate::sinks) column_limits: ColumnLimits,
+pub struct SqlSinkProfile {
+    pub name: &'static str,
+    pub column_limits: ColumnLimits,
     /// The batch size and linger time that apply unless they are configured.
-    pub(in crate::sinks) batches: BatchDefaults,
+    pub batches: BatchDefaults,
     /// The strategy for a table that has neither `key` nor `ledger`.
-    pub(in crate::sinks) backlog_strategy: BacklogStrategy,
+    pub backlog_strategy: BacklogStrategy,
     /// How many transactions or inserts can run at once.
-    pub(in crate::sinks) concurrency: usize,
+    pub concurrency: usize,
     /// Whether the database is a file on this machine.
-    pub(in crate::sinks) is_local: bool,
+    pub is_local: bool,
 }
 
 /// The settings of an SQL sink, which name its dialect and open its connections.
 #[async_trait]
-pub(in crate::sinks) trait SqlSettings:
-    Shorthand + Send + Sync + fmt::Debug + 'static
-{
+pub trait SqlSettings: Shorthand + Send + Sync + fmt::Debug + 'static {
     fn profile(&self) -> SqlSinkProfile;
 
     /// Returns the dialect, as far as it is known without a connection.
@@ -73,7 +76,7 @@ pub(in crate::sinks) trait SqlSettings:
     fn location(&self) -> String;
 
     /// Returns the database and the table, for comparisons.
-    fn address(&self) -> SinkAddress;
+    fn address(&self, pipeline: &FactsContext<'_>) -> SinkAddress;
 
     fn destination_kind(&self) -> DestinationKind {
         DestinationKind::Plain
@@ -195,8 +198,41 @@ fn misread_table(settings: &impl SqlSettings, outline: &TableOutline) -> Option<
     })
 }
 
-#[diagnostic::do_not_recommend]
-impl<S: SqlSettings + Clone> SinkSettings for S {
+/// The settings of an SQL sink as the list of sinks has them. The wrapper only carries the traits of
+/// the contract, which this crate cannot implement for every [`SqlSettings`].
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Sql<S>(pub S);
+
+impl<S> Deref for Sql<S> {
+    type Target = S;
+
+    fn deref(&self) -> &S {
+        &self.0
+    }
+}
+
+impl<S> DerefMut for Sql<S> {
+    fn deref_mut(&mut self) -> &mut S {
+        &mut self.0
+    }
+}
+
+impl<S: JsonSchema> JsonSchema for Sql<S> {
+    fn schema_name() -> Cow<'static, str> {
+        S::schema_name()
+    }
+
+    fn schema_id() -> Cow<'static, str> {
+        S::schema_id()
+    }
+
+    fn json_schema(generator: &mut SchemaGenerator) -> Schema {
+        S::json_schema(generator)
+    }
+}
+
+impl<S: SqlSettings + Clone> SinkSettings for Sql<S> {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
         if let Some(pipeline) = checks.pipeline() {
             self.table_mut().join(pipeline);
@@ -226,7 +262,7 @@ impl<S: SqlSettings + Clone> SinkSettings for S {
         };
         SinkFacts {
             destination,
-            address: self.address(),
+            address: self.address(pipeline),
             kind: self.destination_kind(),
             sharing: Sharing::Shared,
             has_lasting_effects: false,
@@ -253,7 +289,7 @@ impl<S: SqlSettings + Clone> SinkSettings for S {
             ]),
             keys_reading_body: self.table().keys_reading_body(),
             key_values: outline.key_values(profile.name),
-            misreadings: Vec::from_iter(misread_table(self, &outline)),
+            misreadings: Vec::from_iter(misread_table(&self.0, &outline)),
             partial_outages: PartialOutages {
                 has_subjects_as_keys: true,
                 requires_matches: self.table().requires_matches(),
@@ -278,7 +314,7 @@ impl<S: SqlSettings + Clone> SinkSettings for S {
 
     fn abilities(&self) -> Abilities<'_> {
         Abilities {
-            shorthand: Some(self),
+            shorthand: Some(&self.0),
             audit: Some(self),
             table: Some(self),
             sql: Some(self),
@@ -300,9 +336,9 @@ impl<S: SqlSettings + Clone> SinkSettings for S {
         source: &'a Arc<SourceNames>,
     ) -> BoxFuture<'a, DestinationCheck> {
         Box::pin(async move {
-            let results = match ledger(self) {
+            let results = match ledger(&self.0) {
                 Some(ledger) => vec![ledger.check(source).await],
-                None => check_each_table(self, source).await,
+                None => check_each_table(&self.0, source).await,
             };
             summarize(results)
         })
@@ -312,30 +348,30 @@ impl<S: SqlSettings + Clone> SinkSettings for S {
         &'a self,
         source: &'a Arc<SourceNames>,
     ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
-        if let Some(ledger) = ledger(self) {
+        if let Some(ledger) = ledger(&self.0) {
             return Box::pin(ledger.open(source));
         }
         Box::pin(async move {
             let mut databases = Vec::new();
-            for settings in all_tables(self, source) {
+            for settings in all_tables(&self.0, source) {
                 databases.push(settings.open_table().await?);
             }
-            Ok(Arc::new(TableSink::new(databases, self, source)) as _)
+            Ok(Arc::new(TableSink::new(databases, &self.0, source)) as _)
         })
     }
 }
 
-impl<S: SqlSettings + Clone> Auditable for S {
+impl<S: SqlSettings + Clone> Auditable for Sql<S> {
     fn read_back(&self, source: &SourceNames) -> Result<Box<dyn ReadBack>, ReadBackError> {
         // The row of a parent shows which of its messages is stored, also one without items.
         let parents = self.table().of_parents();
         let table = parents.as_ref().unwrap_or_else(|| self.table());
-        let reader = TableReader::new(Arc::new(self.clone()), table, &source.stream)?;
+        let reader = TableReader::new(Arc::new(self.0.clone()), table, &source.stream)?;
         Ok(Box::new(reader))
     }
 }
 
-impl<S: SqlSettings + Clone> Tabular for S {
+impl<S: SqlSettings + Clone> Tabular for Sql<S> {
     fn outline(&self) -> Option<TableOutline> {
         Some(TableOutline {
             names_sql_table: !self.table().has_sql(),
@@ -346,7 +382,7 @@ impl<S: SqlSettings + Clone> Tabular for S {
             has_delete_condition: self.table().mapping.delete_when.is_some(),
             adds_columns: self.table().add_columns,
             has_statements: self.table().has_sql(),
-            can_set_rows_back: can_set_rows_back(self),
+            can_set_rows_back: can_set_rows_back(&self.0),
             has_row_choice: self.table().mapping.ledger.existing_row.is_some(),
             has_merge_key: self.table().has_merge_key(),
             has_several_tables: !self.table().mapping.tables.is_empty(),
@@ -372,9 +408,9 @@ impl<S: SqlSettings + Clone> Tabular for S {
     }
 }
 
-impl<S: SqlSettings + Clone> SqlSink for S {
+impl<S: SqlSettings + Clone> SqlSink for Sql<S> {
     fn catalog(&self) -> Option<Arc<dyn TableCatalog>> {
-        (!self.table().has_sql()).then(|| Arc::new(SqlCatalog(Arc::new(self.clone()))) as _)
+        (!self.table().has_sql()).then(|| Arc::new(SqlCatalog(Arc::new(self.0.clone()))) as _)
     }
 
     /// A sink has a connection for each table, or a single one if it has a ledger.
@@ -385,7 +421,7 @@ impl<S: SqlSettings + Clone> SqlSink for S {
             (None, Some(_)) => 2 * table.table_names().len(),
             (None, None) => table.table_names().len(),
         };
-        let server = Arc::new(SqlCatalog(Arc::new(self.clone())));
+        let server = Arc::new(SqlCatalog(Arc::new(self.0.clone())));
         SinkConnections { server, count }
     }
 
@@ -393,12 +429,12 @@ impl<S: SqlSettings + Clone> SqlSink for S {
         &'a self,
         source: &'a Arc<SourceNames>,
     ) -> BoxFuture<'a, Option<CheckedSink>> {
-        Box::pin(check_before_opening(self, source))
+        Box::pin(check_before_opening(&self.0, source))
     }
 
     fn add_columns<'a>(&'a self, source: &'a SourceNames) -> BoxFuture<'a, Result<(), SqlFailure>> {
         Box::pin(async move {
-            for mut settings in each_table(self, source) {
+            for mut settings in each_table(&self.0, source) {
                 settings.table_mut().add_columns = true;
                 settings.open_table().await?.close().await;
             }
@@ -418,15 +454,15 @@ impl<S: SqlSettings + Clone> SqlSink for S {
         scope: &'a ReadScope,
     ) -> BoxFuture<'a, Result<Box<dyn ColumnFill>, ReadBackError>> {
         Box::pin(async move {
-            if ledger(self).is_some() {
+            if ledger(&self.0).is_some() {
                 let problem =
                     "--fill does not work with ledger, since no row says which message it is from";
                 return Err(ReadBackError::Refused(problem.into()));
             }
-            let tables = each_table(self, source);
+            let tables = each_table(&self.0, source);
             let tables = tables.iter().map(|table| table as _).collect();
             let fill = TableFill::open(
-                Arc::new(self.clone()),
+                Arc::new(self.0.clone()),
                 tables,
                 column,
                 scope,

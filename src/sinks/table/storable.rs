@@ -1,10 +1,10 @@
 //! Makes JSON acceptable to every database, by handling NUL characters and huge numbers. jetsink's
 //! default table must take every message; otherwise any publisher could cause refusals.
 
-use crate::base::json::StringTracker;
-use crate::disposition::Refusal;
-use crate::message::record::payload::PayloadWriter;
-use crate::message::record::{JsonBody, PayloadMode};
+use jetsink_base::json::StringTracker;
+use jetsink_disposition::Refusal;
+use jetsink_message::record::payload::PayloadWriter;
+use jetsink_message::record::{JsonBody, PayloadMode};
 
 /// The most digits of a JSON number. No double needs as many.
 const MAX_DIGITS: usize = 1000;

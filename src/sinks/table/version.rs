@@ -3,10 +3,11 @@
 
 use std::ops::Range;
 
+use jetsink_base::clock::Timestamp;
+
 use super::layout::{ColumnSource, LayoutColumn, TableLayout};
 use super::rows::BatchRows;
 use super::sql::quoted;
-use crate::base::clock::Timestamp;
 
 /// With `key`, a table that jetsink creates has this column for the time of each row's message,
 /// unless a configured column has that time. Other tables can lack it.
@@ -17,7 +18,7 @@ pub(super) type Rank = (Timestamp, u64);
 
 /// Identifies the message that has written a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::sinks) struct RowVersion {
+pub struct RowVersion {
     /// The column `stream_created`, which makes the messages of a re-created stream newer.
     pub(super) created: Timestamp,
     pub(super) sequence: u64,
@@ -28,7 +29,7 @@ pub(in crate::sinks) struct RowVersion {
 impl RowVersion {
     /// Parses the result of [`TableLayout::version_in_sql`]. Returns `None` for a row that jetsink
     /// has not written.
-    pub(in crate::sinks) fn read(row: &[Option<i64>]) -> Option<Self> {
+    pub fn read(row: &[Option<i64>]) -> Option<Self> {
         let number = |column: usize| row.get(column).copied().flatten();
         let time = |column| Some(Timestamp(number(column)?.checked_mul(1000)?));
         Some(Self {
@@ -70,7 +71,7 @@ impl TableLayout {
 
     /// Returns the SQL select list for a [`RowVersion`]. `microseconds` wraps an SQL time so that
     /// it gives microseconds since 1970.
-    pub(in crate::sinks) fn version_in_sql(&self, microseconds: fn(&str) -> String) -> String {
+    pub fn version_in_sql(&self, microseconds: fn(&str) -> String) -> String {
         let column = |source| self.column_of(&source).map(quoted);
         let columns = [
             column(ColumnSource::StreamCreated).map(|time| microseconds(&time)),
@@ -83,7 +84,7 @@ impl TableLayout {
 
     /// Returns an SQL condition that matches at least every stored row whose version is as high as
     /// that of one of the rows `numbers`. `time` turns an RFC 3339 time into an SQL literal.
-    pub(in crate::sinks) fn can_outrank(
+    pub fn can_outrank(
         &self,
         rows: &BatchRows,
         numbers: Range<usize>,
@@ -120,7 +121,7 @@ impl TableLayout {
     }
 
     /// Returns the position of each column of the key among all columns, and its name.
-    pub(in crate::sinks) fn key_positions(&self) -> impl Iterator<Item = (usize, &str)> {
+    pub fn key_positions(&self) -> impl Iterator<Item = (usize, &str)> {
         let columns = self.names().enumerate();
         columns.filter(|(_, name)| self.key.iter().any(|key| key == name))
     }
@@ -129,7 +130,7 @@ impl TableLayout {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sinks::table::{ColumnType, TableColumn, TableSchema};
+    use crate::{ColumnType, TableColumn, TableSchema};
 
     #[test]
     fn the_columns_of_each_table_are_the_first_values_of_an_encoded_row() {

@@ -1,14 +1,15 @@
 //! The SQL with which an operator gives a column a wider type, such as a decimal for an integer.
 
+use jetsink_base::value::Digits;
+use jetsink_diagnostics::Finding;
+use jetsink_sinks_sql_text::Grammar;
+
 use super::column_type::ColumnType;
 use super::dependents::{Dependents, RetypedColumn};
 use super::dialect::Dialect;
 use super::existing::{TableColumn, TableSchema};
 use super::layout::TableLayout;
 use super::sql::quoted;
-use crate::base::value::Digits;
-use crate::diagnostics::Finding;
-use crate::sinks::table::sql_text::Grammar;
 
 const REDRIVE: &str =
     "restart jetsink, and store the dead letters with jetsink dlq redrive --through-pipeline";
@@ -198,7 +199,7 @@ fn is_widening(actual: &ColumnType, wanted: &ColumnType) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sinks::table::IntegerRange;
+    use crate::IntegerRange;
 
     #[test]
     fn an_integer_is_widened_only_to_a_type_with_all_its_digits() {

@@ -4,6 +4,9 @@ use std::error::Error as StdError;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::value::Url;
+use jetsink_disposition::Fault;
+use jetsink_sinks_kit::tls::TlsFiles;
 use object_store::aws::{AwsAuthorizer, AwsCredential, AwsCredentialProvider};
 use object_store::client::{
     ClientOptions, HttpClient, HttpConnector, HttpRequest, HttpRequestBody,
@@ -14,11 +17,7 @@ use reqwest::Request;
 use reqwest::header::{AUTHORIZATION, HeaderValue};
 use tokio::time::timeout;
 
-use super::tls::TlsFiles;
-use super::web;
-use crate::base::value::Url;
-use crate::disposition::Fault;
-use crate::sinks::kit::cloud_variables;
+use crate::{cloud_variables, transport as web};
 
 /// How long a credential service may take to respond.
 const CREDENTIALS_TIMEOUT: Duration = Duration::from_secs(15);
@@ -34,7 +33,7 @@ const TOKEN_HEADER: &str = "x-amz-security-token";
 
 /// Why a request cannot be signed. No text contains a secret.
 #[derive(Debug, thiserror::Error)]
-pub(in crate::sinks) enum SigningError {
+pub enum SigningError {
     #[error(
         "cannot get credentials for AWS ({0}); set the variables AWS_ACCESS_KEY_ID and \
          AWS_SECRET_ACCESS_KEY, or give the machine or pod a role"
@@ -57,7 +56,7 @@ impl From<SigningError> for Fault {
 
 /// Signs requests to one service in one region. Clones share the cache of temporary credentials.
 #[derive(Clone)]
-pub(in crate::sinks) struct AwsSigner {
+pub struct AwsSigner {
     service: String,
     region: String,
     credentials: AwsCredentialProvider,
@@ -67,7 +66,7 @@ impl AwsSigner {
     /// A signer for a service such as `es` or `glue`. Without a `key`, the credentials come from
     /// the variables `AWS_…`, or else from the role of the pod, container or machine. The `proxy`
     /// is for STS, which exchanges the token of a pod. This function sends no request.
-    pub(in crate::sinks) fn new(
+    pub fn new(
         service: &str,
         region: &str,
         key: Option<AwsCredential>,
@@ -86,7 +85,7 @@ impl AwsSigner {
 
     /// Adds the signature. It covers the URL, the headers and the body, so this is the last change
     /// to a request.
-    pub(in crate::sinks) async fn sign(&self, request: &mut Request) -> Result<(), SigningError> {
+    pub(crate) async fn sign(&self, request: &mut Request) -> Result<(), SigningError> {
         let credential = timeout(CREDENTIALS_TIMEOUT, self.credentials.get_credential())
             .await
             .map_err(|_| SigningError::NoCredentials("no response in time".to_owned()))?

@@ -1,25 +1,20 @@
 //! Sends the requests of a sink: with credentials, a timeout, and the current certificates.
 //!
 //! What a status means is left to each sink.
-#![cfg_attr(
-    not(all(feature = "elasticsearch", feature = "http", feature = "iceberg")),
-    allow(dead_code, reason = "each sink uses a part")
-)]
-
 use std::time::Duration;
 
+use jetsink_base::error::chain;
+use jetsink_base::secret::SecretSource;
+use jetsink_base::value::Url;
+use jetsink_disposition::Fault;
+use jetsink_sinks_kit::tls::TlsFiles;
 use parking_lot::Mutex;
 use reqwest::header::{AUTHORIZATION, HeaderValue};
 use reqwest::{Client, IntoUrl, Method, Request, RequestBuilder, Response};
 use tokio::time::Instant;
 
 use super::oauth::AccessTokenCache;
-use super::tls::TlsFiles;
-use super::web;
-use crate::base::error::chain;
-use crate::base::secret::SecretSource;
-use crate::base::value::Url;
-use crate::disposition::Fault;
+use crate::transport as web;
 
 /// The least time between two rebuilds of the client while probes succeed. A probe (a health check
 /// of the destination) can follow each failed request. A rebuild for each probe would read all CA
@@ -27,34 +22,34 @@ use crate::disposition::Fault;
 const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::sinks) enum Protocol {
+pub enum Protocol {
     Http1,
     Http2,
 }
 
 /// How a request authenticates.
-pub(in crate::sinks) enum Auth {
+pub enum Auth {
     /// Nothing is added. The URL or the headers of the request may already have credentials.
     None,
     Header(HeaderValue),
     /// A bearer token. It is read for each request, so another program can renew it.
     Token(SecretSource),
     OAuth2(Box<AccessTokenCache>),
-    #[cfg(any(feature = "elasticsearch", feature = "iceberg"))]
+    #[cfg(feature = "cloud")]
     Aws(super::aws_signature::AwsSigner),
 }
 
 /// A response whose body is not read yet.
-pub(in crate::sinks) struct Exchange {
-    pub(in crate::sinks) response: Response,
+pub struct Exchange {
+    pub response: Response,
     /// The request's header `Authorization`. The response can quote it, so the caller needs it to
     /// redact the body.
-    pub(in crate::sinks) authorization: Option<HeaderValue>,
+    pub authorization: Option<HeaderValue>,
 }
 
 /// Why there is no response.
 #[derive(Debug, thiserror::Error)]
-pub(in crate::sinks) enum SendError {
+pub enum SendError {
     /// There are no credentials, so the destination has not processed the request.
     #[error("{}", .0.detail())]
     Credentials(Fault),
@@ -76,19 +71,19 @@ impl From<reqwest::Error> for SendError {
 }
 
 /// The connections of one sink.
-pub(in crate::sinks) struct WebClient {
+pub struct WebClient {
     /// Builds a client from the certificate files as they are now.
     build: Box<dyn Fn() -> Result<Client, Fault> + Send + Sync>,
     current: Mutex<Client>,
     /// When a probe next replaces the client.
     reload_due: Mutex<Instant>,
     /// The statuses with which the destination refuses a token.
-    pub(in crate::sinks) token_refusal_statuses: &'static [u16],
+    pub token_refusal_statuses: &'static [u16],
 }
 
 impl WebClient {
     /// Reads the certificates, and sends nothing.
-    pub(in crate::sinks) fn new(
+    pub fn new(
         sink: &'static str,
         tls: &TlsFiles,
         proxy: Option<&Url>,
@@ -108,7 +103,7 @@ impl WebClient {
     }
 
     /// Reads the certificates again, so that new ones need no restart.
-    pub(in crate::sinks) fn reload(&self) -> Result<(), Fault> {
+    pub fn reload(&self) -> Result<(), Fault> {
         *self.current.lock() = (self.build)()?;
         *self.reload_due.lock() = Instant::now() + RELOAD_INTERVAL;
         Ok(())
@@ -116,7 +111,7 @@ impl WebClient {
 
     /// Runs the health check `probe`. Reloads the certificates first if that is due, or if the last
     /// probe has failed.
-    pub(in crate::sinks) async fn probe<T>(
+    pub async fn probe<T>(
         &self,
         probe: impl Future<Output = Result<T, Fault>> + Send,
     ) -> Result<T, Fault> {
@@ -127,14 +122,14 @@ impl WebClient {
         probe.await.inspect_err(|_| *self.reload_due.lock() = now)
     }
 
-    pub(in crate::sinks) fn request(&self, method: Method, url: impl IntoUrl) -> RequestBuilder {
+    pub fn request(&self, method: Method, url: impl IntoUrl) -> RequestBuilder {
         self.current.lock().request(method, url)
     }
 
     /// Sends a request. If the destination refuses the token and a new token is available, sends
     /// the request once more. `timeout` also covers the response's body; if it is `None`, the
     /// caller must enforce a deadline.
-    pub(in crate::sinks) async fn send(
+    pub async fn send(
         &self,
         request: RequestBuilder,
         auth: &Auth,
@@ -168,7 +163,7 @@ impl WebClient {
     }
 
     /// Like [`send`](Self::send), but does not renew the token after a refusal.
-    pub(in crate::sinks) async fn send_once(
+    pub async fn send_once(
         &self,
         request: RequestBuilder,
         auth: &Auth,
@@ -194,7 +189,7 @@ impl WebClient {
                 let client = self.current.lock().clone();
                 Box::pin(tokens.authorization(&client, refused)).await
             }
-            #[cfg(any(feature = "elasticsearch", feature = "iceberg"))]
+            #[cfg(feature = "cloud")]
             Auth::Aws(signer) => {
                 let signed = signer.sign(&mut request).await;
                 signed.map_err(|error| SendError::Credentials(error.into()))?;

@@ -6,13 +6,11 @@
 
 use std::str::FromStr;
 
+use jetsink_base::value::Checks;
+use jetsink_base::variable;
 use object_store::aws::AmazonS3Builder;
-#[cfg(feature = "object_store")]
-use object_store::{azure::MicrosoftAzureBuilder, gcp::GoogleCloudStorageBuilder};
-
-#[cfg(feature = "object_store")]
-use crate::base::value::Checks;
-use crate::base::variable;
+use object_store::azure::MicrosoftAzureBuilder;
+use object_store::gcp::GoogleCloudStorageBuilder;
 
 /// Parts of the names of variables that hold a URL.
 const URL_NAME_PARTS: [&str; 4] = ["ENDPOINT", "BASE_URL", "AUTHORITY_HOST", "FULL_URI"];
@@ -20,14 +18,14 @@ const URL_NAME_PARTS: [&str; 4] = ["ENDPOINT", "BASE_URL", "AUTHORITY_HOST", "FU
 /// A variable whose value cannot work. The error does not quote the value.
 #[derive(Debug, thiserror::Error)]
 #[error("the environment variable {name} {problem}")]
-pub(in crate::sinks) struct InvalidVariable {
+pub struct InvalidVariable {
     name: String,
     problem: &'static str,
 }
 
 /// A builder with the variables `AWS_…`. An invalid variable is ignored if its name contains one of
 /// `overridden`, since a setting replaces it.
-pub(in crate::sinks) fn aws(overridden: &[&str]) -> Result<AmazonS3Builder, InvalidVariable> {
+pub fn aws(overridden: &[&str]) -> Result<AmazonS3Builder, InvalidVariable> {
     let mut builder = AmazonS3Builder::new();
     for (key, value) in settings(&["AWS_"], overridden)? {
         builder = builder.with_config(key, value);
@@ -35,8 +33,7 @@ pub(in crate::sinks) fn aws(overridden: &[&str]) -> Result<AmazonS3Builder, Inva
     Ok(builder)
 }
 
-#[cfg(feature = "object_store")]
-pub(in crate::sinks) fn google() -> Result<GoogleCloudStorageBuilder, InvalidVariable> {
+pub fn google() -> Result<GoogleCloudStorageBuilder, InvalidVariable> {
     let mut builder = GoogleCloudStorageBuilder::new();
     if let Some(path) = variable::read("SERVICE_ACCOUNT") {
         builder = builder.with_service_account_path(path);
@@ -47,8 +44,7 @@ pub(in crate::sinks) fn google() -> Result<GoogleCloudStorageBuilder, InvalidVar
     Ok(builder)
 }
 
-#[cfg(feature = "object_store")]
-pub(in crate::sinks) fn azure() -> Result<MicrosoftAzureBuilder, InvalidVariable> {
+pub fn azure() -> Result<MicrosoftAzureBuilder, InvalidVariable> {
     let mut builder = MicrosoftAzureBuilder::new();
     for (key, value) in settings(&["AZURE_", "IDENTITY_ENDPOINT"], &[])? {
         builder = builder.with_config(key, value);
@@ -107,8 +103,7 @@ fn is_web_url(text: &str) -> bool {
 }
 
 /// Refuses a plain endpoint of S3, which the setting `key` can name, if `AWS_ALLOW_HTTP` forbids one.
-#[cfg(feature = "object_store")]
-pub(in crate::sinks) fn check_aws_allows_http(key: &str, endpoint: &str, checks: &mut Checks<'_>) {
+pub fn check_aws_allows_http(key: &str, endpoint: &str, checks: &mut Checks<'_>) {
     let value = variable::read("AWS_ALLOW_HTTP");
     let forbids_http = value.is_some_and(|value| value.eq_ignore_ascii_case("false"));
     if forbids_http && endpoint.starts_with("http://") {

@@ -7,6 +7,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use jetsink_base::backoff::Backoff;
+use jetsink_base::error::chain;
+use jetsink_base::secret::SecretError;
+use jetsink_base::secret_setting;
+use jetsink_base::value::{Checks, Url};
+use jetsink_diagnostics::{Detail, KnownCause};
+use jetsink_disposition::Fault;
+use jetsink_sinks_kit::tls::TlsFiles;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::header::{ACCEPT, CONTENT_TYPE, HeaderValue};
 use reqwest::{Client, RequestBuilder};
@@ -16,15 +24,7 @@ use serde_json::Value;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
-use super::tls::TlsFiles;
-use super::web;
-use crate::base::backoff::Backoff;
-use crate::base::error::chain;
-use crate::base::secret::SecretError;
-use crate::base::value::secret::secret_setting;
-use crate::base::value::{Checks, Url};
-use crate::diagnostics::{Detail, KnownCause};
-use crate::disposition::Fault;
+use crate::transport as web;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// A token is renewed this long before it expires, or after half of its life if that is later.
@@ -54,7 +54,7 @@ const KNOWN_ERRORS: [&str; 7] = [
 /// The table `oauth2` of a sink.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-pub(in crate::sinks) struct OAuth2Settings {
+pub struct OAuth2Settings {
     /// The token endpoint. Not set: OAuth 2.0 is off.
     /// Example: `"https://login.example.com/oauth/token"`.
     token_url: Option<Url>,
@@ -88,7 +88,7 @@ enum ClientAuthentication {
 }
 
 /// Keeps the current access token.
-pub(in crate::sinks) struct AccessTokenCache {
+pub struct AccessTokenCache {
     /// The name of the sink, for errors.
     sink: &'static str,
     settings: OAuth2Settings,
@@ -99,18 +99,11 @@ pub(in crate::sinks) struct AccessTokenCache {
 
 /// An access token.
 #[derive(Clone)]
-pub(in crate::sinks) struct AccessToken {
+pub struct AccessToken {
     /// The value of the header `Authorization`.
     header: HeaderValue,
     /// When the token expires, if the server said so.
-    #[cfg_attr(
-        not(feature = "kafka"),
-        allow(
-            dead_code,
-            reason = "only a sink outside the default features uses this"
-        )
-    )]
-    pub(in crate::sinks) expires_at: Option<Instant>,
+    pub expires_at: Option<Instant>,
 }
 
 /// Why the token endpoint gave no token. The texts quote nothing secret.
@@ -158,11 +151,11 @@ impl CachedToken {
 }
 
 impl OAuth2Settings {
-    pub(in crate::sinks) const fn is_set(&self) -> bool {
+    pub const fn is_set(&self) -> bool {
         self.token_url.is_some()
     }
 
-    pub(in crate::sinks) fn check(&self, sink: &str, tls: &TlsFiles, checks: &mut Checks<'_>) {
+    pub fn check(&self, sink: &str, tls: &TlsFiles, checks: &mut Checks<'_>) {
         let Some(url) = &self.token_url else {
             if *self != Self::default() {
                 checks.missing(
@@ -201,8 +194,7 @@ impl OAuth2Settings {
 
 impl AccessToken {
     /// The token without its scheme.
-    #[cfg(feature = "kafka")]
-    pub(in crate::sinks) fn expose(&self) -> &str {
+    pub fn expose(&self) -> &str {
         let header = self.header.to_str().unwrap_or_default();
         header.strip_prefix("Bearer ").unwrap_or(header)
     }
@@ -210,7 +202,7 @@ impl AccessToken {
 
 impl AccessTokenCache {
     /// Creates an empty cache. Returns `None` if OAuth 2.0 is not configured.
-    pub(in crate::sinks) fn new(sink: &'static str, settings: &OAuth2Settings) -> Option<Self> {
+    pub fn new(sink: &'static str, settings: &OAuth2Settings) -> Option<Self> {
         Some(Self {
             sink,
             url: settings.token_url.clone()?,
@@ -221,7 +213,7 @@ impl AccessTokenCache {
 
     /// Returns the value for the header `Authorization`. `refused` is a value that the destination
     /// has just refused.
-    pub(in crate::sinks) async fn authorization(
+    pub(crate) async fn authorization(
         &self,
         client: &Client,
         refused: Option<&HeaderValue>,
@@ -231,7 +223,7 @@ impl AccessTokenCache {
 
     /// The cached token, or a new one if it is about to expire or its header was `refused`. A
     /// refusal is ignored during the pause after a futile renewal.
-    pub(in crate::sinks) async fn token(
+    pub async fn token(
         &self,
         client: &Client,
         refused: Option<&HeaderValue>,
@@ -264,7 +256,7 @@ impl AccessTokenCache {
 
     /// Notes that a request was refused with a renewed token too. Then the token is not the cause,
     /// and it is kept for a while, since issuers ration tokens.
-    pub(in crate::sinks) async fn note_futile_renewal(&self) {
+    pub(crate) async fn note_futile_renewal(&self) {
         if let Some(cached) = self.current.lock().await.as_mut() {
             let until = Instant::now() + RENEWAL_BACKOFF.delay_without_jitter(cached.backoff_step);
             cached.kept_until.get_or_insert(until);

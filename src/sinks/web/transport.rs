@@ -3,15 +3,15 @@
 use std::error::Error as _;
 use std::time::Duration;
 
+use jetsink_base::clock::{Clock as _, SystemClock, Timestamp};
+use jetsink_base::tls::VerifyMode;
+use jetsink_base::value::{Checks, Url};
+use jetsink_diagnostics::Detail;
+use jetsink_disposition::Fault;
+use jetsink_sinks_kit::tls::TlsFiles;
 use reqwest::{Client, Proxy, Response, redirect};
 
-use super::tls::{TlsFiles, VerifyMode};
-use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::base::value::{Checks, Url};
-use crate::diagnostics::Detail;
-use crate::disposition::Fault;
-
-pub(in crate::sinks) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long an idle connection is kept. Many servers close theirs after 5 s.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
@@ -22,12 +22,7 @@ const TCP_USER_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_RESPONSE_BYTES: usize = 256 << 10;
 
 /// Refuses a text that is not an HTTP or HTTPS URL. Returns whether the URL is valid.
-pub(in crate::sinks) fn check_url(
-    key: &str,
-    url: &Url,
-    example: &str,
-    checks: &mut Checks<'_>,
-) -> bool {
+pub fn check_url(key: &str, url: &Url, example: &str, checks: &mut Checks<'_>) -> bool {
     let text = url.expose();
     let is_url = url::Url::parse(text).is_ok()
         && ["http://", "https://"]
@@ -43,7 +38,7 @@ pub(in crate::sinks) fn check_url(
     is_url
 }
 
-pub(in crate::sinks) fn check_proxy(proxy: Option<&Url>, checks: &mut Checks<'_>) {
+pub fn check_proxy(proxy: Option<&Url>, checks: &mut Checks<'_>) {
     if let Some(proxy) = proxy {
         check_url("proxy", proxy, "http://proxy.example:3128", checks);
     }
@@ -53,8 +48,7 @@ pub(in crate::sinks) fn check_proxy(proxy: Option<&Url>, checks: &mut Checks<'_>
 ///
 /// # Errors
 /// The client cannot be built.
-#[cfg(feature = "otlp")]
-pub(crate) fn plain_client() -> Result<Client, String> {
+pub fn plain_client() -> Result<Client, String> {
     client("", &TlsFiles::default(), None)
 }
 
@@ -63,16 +57,12 @@ pub(crate) fn plain_client() -> Result<Client, String> {
 ///
 /// # Errors
 /// A file for TLS cannot be used.
-pub(in crate::sinks) fn client(
-    sink: &str,
-    tls: &TlsFiles,
-    proxy: Option<&Url>,
-) -> Result<Client, String> {
+pub fn client(sink: &str, tls: &TlsFiles, proxy: Option<&Url>) -> Result<Client, String> {
     client_with_version(sink, tls, proxy, false)
 }
 
 /// As [`client`], for HTTP/1.1 or for HTTP/2.
-pub(in crate::sinks) fn client_with_version(
+pub(crate) fn client_with_version(
     sink: &str,
     tls: &TlsFiles,
     proxy: Option<&Url>,
@@ -105,7 +95,7 @@ pub(in crate::sinks) fn client_with_version(
 }
 
 /// The fault when there is no response. It shows no URL, since a URL can contain a secret.
-pub(in crate::sinks) fn no_response(error: reqwest::Error) -> Fault {
+pub fn no_response(error: reqwest::Error) -> Fault {
     let error = error.without_url();
     // The last cause says what happened, such as "Connection refused".
     let cause = std::iter::successors(error.source(), |cause| (*cause).source()).last();
@@ -124,7 +114,7 @@ pub(in crate::sinks) fn no_response(error: reqwest::Error) -> Fault {
 }
 
 /// Returns the wait that the header `Retry-After` asks for, in seconds or as a date.
-pub(in crate::sinks) fn retry_after(headers: &reqwest::header::HeaderMap) -> Option<Duration> {
+pub fn retry_after(headers: &reqwest::header::HeaderMap) -> Option<Duration> {
     let text = headers.get(reqwest::header::RETRY_AFTER)?.to_str().ok()?;
     wait_asked_by(text, SystemClock.now())
 }
@@ -157,15 +147,12 @@ fn wait_asked_by(text: &str, Timestamp(now): Timestamp) -> Option<Duration> {
 ///
 /// # Errors
 /// The connection was lost within the body.
-pub(in crate::sinks) async fn body(response: Response) -> Result<Vec<u8>, Fault> {
+pub async fn body(response: Response) -> Result<Vec<u8>, Fault> {
     body_up_to(response, MAX_RESPONSE_BYTES).await
 }
 
 /// As [`body`], up to about `limit` bytes.
-pub(in crate::sinks) async fn body_up_to(
-    mut response: Response,
-    limit: usize,
-) -> Result<Vec<u8>, Fault> {
+pub async fn body_up_to(mut response: Response, limit: usize) -> Result<Vec<u8>, Fault> {
     let mut body = Vec::new();
     while body.len() < limit
         && let Some(chunk) = response.chunk().await.map_err(no_response)?

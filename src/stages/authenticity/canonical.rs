@@ -2,11 +2,11 @@
 //! id, the signed fields and the payload's SHA-256. Signer and verifier must get identical bytes,
 //! so the JSON is canonical: it has sorted keys, no white space and fixed escapes.
 
+use jetsink_base::json::{write_canonical_string, write_hex};
+use jetsink_message::envelope::Metadata;
 use sha2::{Digest as _, Sha256};
 
 use super::settings::{Algorithm, SignedField};
-use crate::base::json::{write_canonical_string, write_hex};
-use crate::message::envelope::Metadata;
 
 /// The parts of a message that a signature can cover.
 #[derive(Clone, Copy, Debug)]

@@ -6,13 +6,13 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ed25519_dalek::{Signature, VerifyingKey};
 use hmac::{Hmac, Mac as _};
+use jetsink_base::clock::Timestamp;
+use jetsink_base::secret::{Secret, SecretError};
 use sha2::Sha256;
 use zeroize::Zeroizing;
 
 use super::canonical::signed_prefix;
 use super::settings::{Algorithm, AuthenticitySettings, KeySettings};
-use crate::base::clock::Timestamp;
-use crate::base::secret::{Secret, SecretError};
 
 /// The shortest and the longest key of `hmac-sha256`, in bytes.
 const HMAC_KEY_BYTES: std::ops::RangeInclusive<usize> = 32..=1024;
@@ -60,20 +60,20 @@ pub enum KeyError {
 /// key.
 #[derive(Debug, thiserror::Error)]
 #[error("message_authenticity.rules[{rule}] ({subject}): the key {key_id} cannot be used")]
-pub struct KeyRingError {
+pub(crate) struct KeyRingError {
     /// The index of the rule, from 0.
-    pub rule: usize,
+    pub(crate) rule: usize,
     /// The subjects of the rule.
-    pub subject: String,
+    pub(crate) subject: String,
     /// The key's id.
-    pub key_id: String,
+    pub(crate) key_id: String,
     /// The cause.
-    pub source: KeyFault,
+    pub(crate) source: KeyFault,
 }
 
 /// Why a key of a rule cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub enum KeyFault {
+pub(crate) enum KeyFault {
     /// The file, environment variable or credential cannot be read.
     #[error(transparent)]
     Unread(#[from] SecretError),

@@ -11,17 +11,18 @@ mod settings;
 mod signer;
 mod verify;
 
+use jetsink_message::envelope::Envelope;
+
+use super::metadata::ParsedMetadata;
 pub use canonical::{SigningInput, signed_bytes};
-pub use keys::{KeyError, KeyRingError};
+pub use keys::KeyError;
+pub(crate) use keys::KeyRingError;
 pub use settings::{
     Algorithm, Authenticity, AuthenticityHeaders, AuthenticityRule, AuthenticitySettings,
     AuthenticityTable, KeySettings, SignatureRule, SignedField,
 };
 pub use signer::SigningKey;
 pub(super) use verify::AuthenticityCheck;
-
-use super::metadata::ParsedMetadata;
-use crate::message::envelope::Envelope;
 
 /// A message that passed the first check. Only [`AuthenticityCheck::check`] makes one.
 #[derive(Debug)]

@@ -3,17 +3,16 @@
 //! The `…Table` types are the TOML as it is written, and their `read` methods validate it. The
 //! settings only say where each key is stored; `keys.rs` reads the keys.
 
+use jetsink_base::clock::Timestamp;
+use jetsink_base::secret::SecretSource;
+use jetsink_base::subject::SubjectPattern;
+use jetsink_base::value::{Checks, HeaderName};
+use jetsink_base::{closed_set, secret_setting};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::base::clock::Timestamp;
-use crate::base::closed_set::closed_set;
-use crate::base::secret::SecretSource;
-use crate::base::subject::SubjectPattern;
-use crate::base::value::secret::secret_setting;
-use crate::base::value::{Checks, HeaderName};
-use crate::stages::UnmatchedSubjectAction;
-use crate::stages::settings::warn_of_unreachable;
+use crate::UnmatchedSubjectAction;
+use crate::settings::warn_of_unreachable;
 
 /// Whether messages need signatures.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -55,7 +54,7 @@ pub struct AuthenticityHeaders {
 }
 
 impl AuthenticityHeaders {
-    pub(in crate::stages) fn names(&self) -> Vec<String> {
+    pub(crate) fn names(&self) -> Vec<String> {
         let names = [&self.algorithm, &self.key_id, &self.signature];
         names.map(String::clone).into()
     }
@@ -146,7 +145,7 @@ pub struct AuthenticityTable {
     /// Verify signatures; `true` by default if there are rules.
     pub enabled: bool,
     /// What happens to a message that no rule covers.
-    pub unmatched_subject_action: UnmatchedSubjectAction,
+    pub(crate) unmatched_subject_action: UnmatchedSubjectAction,
     /// Names of the headers.
     #[serde(flatten)]
     pub headers: AuthenticityHeaders,
@@ -168,7 +167,7 @@ pub struct AuthenticityRuleTable {
     /// The signature algorithm. `hmac-sha256` takes a shared key of 32 to 1024 bytes, and `ed25519`
     /// takes a public key of 32 bytes. Required, unless the rule has `enabled = false`.
     /// Example: `"ed25519"`.
-    pub algorithm: Option<Algorithm>,
+    pub(crate) algorithm: Option<Algorithm>,
     /// The key id that producers send, if the rule has a single key. Example: `"orders-2026"`.
     key_id: Option<String>,
     #[serde(flatten)]

@@ -6,13 +6,13 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ed25519_dalek::Signer as _;
 use hmac::{Hmac, Mac as _};
+use jetsink_base::secret::Secret;
 use sha2::Sha256;
 use zeroize::Zeroizing;
 
 use super::canonical::{SigningInput, signed_bytes};
 use super::keys::{self, KeyError};
 use super::settings::{Algorithm, AuthenticityHeaders, SignedField};
-use crate::base::secret::Secret;
 
 /// Bytes of a new key: the shortest key of `hmac-sha256`, and the seed of `ed25519`.
 const NEW_KEY_BYTES: usize = 32;
@@ -31,7 +31,7 @@ pub struct Signature {
     /// The algorithm.
     pub algorithm: Algorithm,
     /// The id of the key.
-    pub key_id: String,
+    pub(crate) key_id: String,
     /// The signature in standard base64.
     pub text: String,
 }

@@ -3,17 +3,16 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use jetsink_base::clock::Timestamp;
+use jetsink_base::reason::{ErrorType, ReasonCode, Stage};
+use jetsink_base::secret::{Secret, SecretSource};
+use jetsink_base::subject::SubjectPattern;
+use jetsink_delivery::Rejection;
+use jetsink_message::envelope::{Body, Metadata, builder};
 use proptest::prelude::{Strategy, any, prop_assert, prop_assert_eq, proptest};
 
 use super::*;
-use crate::base::clock::Timestamp;
-use crate::base::reason::{ErrorType, ReasonCode, Stage};
-use crate::base::secret::{Secret, SecretSource};
-use crate::base::subject::SubjectPattern;
-use crate::delivery::Rejection;
-use crate::message::envelope::{Body, Metadata};
-use crate::stages::metadata::{MetadataReader, MetadataSettings};
-use crate::testing::builders;
+use crate::metadata::{MetadataReader, MetadataSettings};
 
 mod keys;
 mod rules;
@@ -50,9 +49,9 @@ impl Message {
     }
 
     fn envelope(&self) -> Envelope {
-        let mut envelope = builders::envelope(1).build();
+        let mut envelope = builder::envelope(1).build();
         envelope.subject = self.subject.clone();
-        envelope.headers = crate::message::envelope::Headers::new();
+        envelope.headers = jetsink_message::envelope::Headers::new();
         for (name, value) in &self.headers {
             envelope.headers.append(name.clone(), value.clone());
         }

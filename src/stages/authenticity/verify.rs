@@ -4,6 +4,10 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use jetsink_base::position::Position;
+use jetsink_base::reason::{ErrorType, ReasonCode, Stage};
+use jetsink_delivery::Rejection;
+use jetsink_message::envelope::{Body, Envelope, Headers, MESSAGE_ID_HEADERS, ORIGINAL_ID_HEADER};
 
 use super::Authentic;
 use super::canonical::{SigningInput, ordered, write_suffix};
@@ -11,11 +15,7 @@ use super::keys::{KeyRing, KeyRingError};
 use super::settings::{
     Algorithm, Authenticity, AuthenticityHeaders, AuthenticitySettings, SignatureRule, SignedField,
 };
-use crate::base::position::Position;
-use crate::base::reason::{ErrorType, ReasonCode, Stage};
-use crate::delivery::Rejection;
-use crate::message::envelope::{Body, Envelope, Headers, MESSAGE_ID_HEADERS, ORIGINAL_ID_HEADER};
-use crate::stages::metadata::{MetadataSettings, ParsedMetadata};
+use crate::metadata::{MetadataSettings, ParsedMetadata};
 
 /// Replaces a header value that is not text. It equals no algorithm and no key id, and is not
 /// base64.
@@ -23,7 +23,7 @@ const NOT_TEXT: &str = "\u{fffd}";
 
 /// The check: the rules with their keys.
 #[derive(Debug)]
-pub(in crate::stages) struct AuthenticityCheck {
+pub(crate) struct AuthenticityCheck {
     settings: AuthenticitySettings,
     /// The requirements of each rule, by its index. `None` for a rule that requires no signature.
     required: Vec<Option<SignatureRequirements>>,
@@ -41,7 +41,7 @@ struct SignatureRequirements {
 
 impl AuthenticityCheck {
     /// Opens the check and reads the keys. `metadata` names the headers of the signed fields.
-    pub(in crate::stages) fn open(
+    pub(crate) fn open(
         authenticity: Authenticity,
         metadata: &MetadataSettings,
     ) -> Result<Self, KeyRingError> {
@@ -70,17 +70,17 @@ impl AuthenticityCheck {
     }
 
     /// Whether no message needs a signature.
-    pub(in crate::stages) const fn is_off(&self) -> bool {
+    pub(crate) const fn is_off(&self) -> bool {
         self.settings.rules.is_empty() && self.settings.allow_unmatched
     }
 
     /// The ids of the keys in use, each once.
-    pub(in crate::stages) fn key_ids(&self) -> Vec<String> {
+    pub(crate) fn key_ids(&self) -> Vec<String> {
         self.keys.ids()
     }
 
     /// Returns whether a rule requires a public-key signature, which is slow to verify.
-    pub(in crate::stages) fn is_heavy(&self) -> bool {
+    pub(crate) fn is_heavy(&self) -> bool {
         self.required
             .iter()
             .flatten()
@@ -88,7 +88,7 @@ impl AuthenticityCheck {
     }
 
     /// Verifies the message, and returns the proof of authenticity that the size check requires.
-    pub(in crate::stages) fn check<'a>(
+    pub(crate) fn check<'a>(
         &self,
         envelope: &'a Envelope,
         reading: &'a ParsedMetadata,

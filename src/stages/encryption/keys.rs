@@ -13,12 +13,12 @@ use std::fmt;
 use aws_lc_rs::aead::{AES_256_GCM, LessSafeKey, UnboundKey};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use jetsink_base::secret::{Secret, SecretError, SecretSource};
 use rustls::crypto::aws_lc_rs::hpke::DH_KEM_X25519_HKDF_SHA256_CHACHA20_POLY1305 as HPKE;
 use rustls::crypto::hpke::{EncapsulatedSecret, Hpke as _, HpkePrivateKey, HpkePublicKey};
 use zeroize::Zeroizing;
 
 use super::CipherFailure;
-use crate::base::secret::{Secret, SecretError, SecretSource};
 
 /// The size of an X25519 key, and of a key of AES-256.
 const KEY_BYTES: usize = 32;
@@ -44,7 +44,7 @@ const PRIVATE: PemFormat = PemFormat {
 
 /// Why a key for encryption cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum EncryptionKeyError {
+pub enum EncryptionKeyError {
     /// It cannot be read.
     #[error(transparent)]
     Unreadable(#[from] SecretError),
@@ -111,7 +111,7 @@ impl PemFormat {
 }
 
 /// A key of AES-256: a data key, or the shared key of nats-sinks.
-pub(crate) struct SharedKey(Zeroizing<[u8; KEY_BYTES]>);
+pub struct SharedKey(Zeroizing<[u8; KEY_BYTES]>);
 
 impl SharedKey {
     pub(super) fn generate() -> Result<Self, CipherFailure> {
@@ -181,13 +181,13 @@ impl PublicKey {
 }
 
 /// A key that decrypts.
-pub(crate) enum PrivateKey {
+pub enum PrivateKey {
     X25519(HpkePrivateKey),
     Shared(SharedKey),
 }
 
 impl PrivateKey {
-    pub(crate) fn read(source: &SecretSource) -> Result<Self, EncryptionKeyError> {
+    pub fn read(source: &SecretSource) -> Result<Self, EncryptionKeyError> {
         let text = source.read()?;
         let text = text.expose();
         if let Some(key) = PRIVATE.decode(text) {
@@ -224,14 +224,14 @@ fn info(key_id: &str) -> String {
 }
 
 /// A newly generated key, as the texts to write to its files.
-pub(crate) struct NewKey {
-    pub(crate) secret: Secret,
+pub struct NewKey {
+    pub secret: Secret,
     /// `None` for a shared key.
-    pub(crate) public: Option<String>,
+    pub public: Option<String>,
 }
 
 impl NewKey {
-    pub(crate) fn x25519() -> Result<Self, EncryptionKeyError> {
+    pub fn x25519() -> Result<Self, EncryptionKeyError> {
         let (public, private) = HPKE.generate_key_pair().map_err(|_| CipherFailure)?;
         Ok(Self {
             secret: Secret::new(PRIVATE.encode(private.secret_bytes())),
@@ -239,7 +239,7 @@ impl NewKey {
         })
     }
 
-    pub(crate) fn shared() -> Result<Self, EncryptionKeyError> {
+    pub fn shared() -> Result<Self, EncryptionKeyError> {
         Ok(Self {
             secret: Secret::new(STANDARD.encode(SharedKey::generate()?.expose())),
             public: None,

@@ -15,22 +15,21 @@ mod sealed;
 mod settings;
 
 use bytes::Bytes;
-
-pub(crate) use self::keys::EncryptionKeyError;
-pub(crate) use self::keys::{NewKey, PrivateKey};
-pub(crate) use self::open::{DecryptError, Decryptor, MessageName, is_envelope};
-pub(crate) use self::settings::EncryptionSettings;
-pub(crate) use self::settings::EncryptionTable;
+use jetsink_base::reason::{ErrorType, ReasonCode, Stage};
+use jetsink_base::subject::SubjectPattern;
+use jetsink_delivery::{Effect, Rejection};
+use jetsink_message::envelope::{Body, Envelope, Headers};
+use jetsink_message::record::Content;
 
 use self::data_key::RotatingDataKey;
+pub use self::keys::EncryptionKeyError;
+pub use self::keys::{NewKey, PrivateKey};
 use self::keys::{PublicKey, SharedKey};
 use self::nats_sinks::SharedKeySealer;
+pub use self::open::{DecryptError, Decryptor, MessageName, is_envelope};
 use self::settings::EncryptionMethod;
-use crate::base::reason::{ErrorType, ReasonCode, Stage};
-use crate::base::subject::SubjectPattern;
-use crate::delivery::{Effect, Rejection};
-use crate::message::envelope::{Body, Envelope, Headers};
-use crate::message::record::Content;
+pub use self::settings::EncryptionSettings;
+pub use self::settings::EncryptionTable;
 
 /// Why the rules of encryption cannot be used.
 #[derive(Debug, thiserror::Error)]

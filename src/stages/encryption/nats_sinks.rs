@@ -7,14 +7,14 @@ use aes_gcm::AesGcm;
 use aws_lc_rs::aead::{Aad, LessSafeKey, NONCE_LEN, Nonce};
 use ccm::consts::{U4, U6, U7, U8, U9, U10, U11, U12, U13, U14, U16};
 use ccm::{AeadInOut, Ccm, KeyInit};
+use jetsink_base::json;
+use jetsink_base::text::sha256_hex;
 
 use super::CipherFailure;
 use super::keys::SharedKey;
 use super::open::DecryptError;
 use super::sealed::{TAG_BYTES, append_base64, base64_bytes, decoded};
-use crate::base::json;
-use crate::base::text::sha256_hex;
-use crate::stages::policy::encrypted::{FIELD, NatsSinksEnvelope, SCHEMA};
+use crate::policy::encrypted::{FIELD, NatsSinksEnvelope, SCHEMA};
 
 const SUFFIX: &[u8] = br#""}}"#;
 const AFTER_NONCE: &[u8] = br#"","ciphertext":""#;

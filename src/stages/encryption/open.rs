@@ -10,14 +10,14 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use aws_lc_rs::aead::LessSafeKey;
+use jetsink_base::clock::Timestamp;
+use jetsink_base::json;
 use parking_lot::Mutex;
 
 use super::keys::PrivateKey;
 use super::nats_sinks;
 use super::sealed::{self, SealedEnvelope, decoded};
-use crate::base::clock::Timestamp;
-use crate::base::json;
-use crate::stages::policy::encrypted;
+use crate::policy::encrypted;
 
 /// The size of the cache of data keys. Neighbouring records share their data key, and unwrapping a
 /// key costs as much as decrypting 100 payloads.
@@ -27,7 +27,7 @@ const MAX_SHOWN_CHARACTERS: usize = 300;
 
 /// Why an envelope does not open.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum DecryptError {
+pub enum DecryptError {
     #[error("the envelope is malformed: {0}")]
     Malformed(&'static str),
     #[error("the envelope has version {0}; use a newer jetsink")]
@@ -45,11 +45,11 @@ pub(crate) enum DecryptError {
 /// The identity of a message, as far as its stored record has it. Comparing it with the identity in
 /// the envelope reveals an envelope that was copied from another record.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct MessageName {
-    pub(crate) stream: Option<String>,
-    pub(crate) sequence: Option<u64>,
+pub struct MessageName {
+    pub stream: Option<String>,
+    pub sequence: Option<u64>,
     /// A range, since a database may have rounded the time.
-    pub(crate) stored_at: Option<RangeInclusive<Timestamp>>,
+    pub stored_at: Option<RangeInclusive<Timestamp>>,
 }
 
 impl MessageName {
@@ -69,7 +69,7 @@ impl MessageName {
 }
 
 /// Whether this JSON value claims to be an envelope.
-pub(crate) fn is_envelope(value: &str) -> bool {
+pub fn is_envelope(value: &str) -> bool {
     [sealed::FIELD, encrypted::FIELD]
         .into_iter()
         .any(|name| json::field(value, name).is_some())
@@ -77,7 +77,7 @@ pub(crate) fn is_envelope(value: &str) -> bool {
 
 /// Decrypts envelopes with a set of private and shared keys.
 #[derive(Default)]
-pub(crate) struct Decryptor {
+pub struct Decryptor {
     /// A key without an id is tried for every id.
     keys: Vec<(Option<String>, PrivateKey)>,
     /// The cache of unwrapped data keys, by key id and wrapped key.
@@ -85,21 +85,17 @@ pub(crate) struct Decryptor {
 }
 
 impl Decryptor {
-    pub(crate) fn add(&mut self, key_id: Option<String>, key: PrivateKey) {
+    pub fn add(&mut self, key_id: Option<String>, key: PrivateKey) {
         self.keys.push((key_id, key));
     }
 
-    pub(crate) const fn has_keys(&self) -> bool {
+    pub const fn has_keys(&self) -> bool {
         !self.keys.is_empty()
     }
 
     /// Decrypts an envelope, and returns the payload. An envelope in jetsink's format must belong
     /// to one of the messages in `names`. An envelope of nats-sinks does not name its message.
-    pub(crate) fn open(
-        &self,
-        envelope: &[u8],
-        names: &[MessageName],
-    ) -> Result<Vec<u8>, DecryptError> {
+    pub fn open(&self, envelope: &[u8], names: &[MessageName]) -> Result<Vec<u8>, DecryptError> {
         let fields = json::strict(envelope).and_then(json::fields);
         match fields.as_deref() {
             Some([(name, fields)]) if name == sealed::FIELD => self.open_sealed(fields, names),

@@ -11,13 +11,13 @@ use std::io::Write as _;
 use aws_lc_rs::aead::{Aad, LessSafeKey, NONCE_LEN, Nonce};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use jetsink_base::json;
+use jetsink_message::envelope::Envelope;
 use serde::Deserialize;
 
 use super::CipherFailure;
 use super::data_key::RotatingDataKey;
 use super::open::DecryptError;
-use crate::base::json;
-use crate::message::envelope::Envelope;
 
 pub(super) const FIELD: &str = "_jetsink_sealed";
 pub(super) const TAG_BYTES: usize = 16;

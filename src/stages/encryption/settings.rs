@@ -4,15 +4,15 @@
 //! The first rule that matches a subject applies. A rule with `enabled = false` is an *exemption*:
 //! its subjects stay unencrypted, even if a later rule matches them.
 
+use jetsink_base::secret::SecretSource;
+use jetsink_base::secret_setting;
+use jetsink_base::subject::SubjectPattern;
+use jetsink_base::value::Checks;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::base::secret::SecretSource;
-use crate::base::subject::SubjectPattern;
-use crate::base::value::Checks;
-use crate::base::value::secret::secret_setting;
-use crate::stages::authenticity::AuthenticityHeaders;
-use crate::stages::settings::refuse_unreachable;
+use crate::authenticity::AuthenticityHeaders;
+use crate::settings::refuse_unreachable;
 
 /// Each recipient makes every envelope about 125 bytes longer.
 const MAX_RECIPIENTS: usize = 16;
@@ -24,7 +24,7 @@ secret_setting! { SharedKeySetting, "the shared key of the format `nats-sinks`, 
 /// Rules that encrypt payloads.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(default)]
-pub(crate) struct EncryptionTable {
+pub struct EncryptionTable {
     /// The first rule that matches the subject applies. If no rule matches, the payload is stored
     /// unencrypted. Keys are read at startup and on SIGHUP.
     #[schemars(extend("default" = []))]
@@ -91,7 +91,7 @@ struct RecipientTable {
 
 /// The checked rules of `[encryption]`. The default has none; others come from the configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct EncryptionSettings {
+pub struct EncryptionSettings {
     pub(super) rules: Vec<EncryptionRuleSettings>,
     /// The names of the signature headers, which are removed from an encrypted message.
     pub(super) signature_headers: Vec<String>,
@@ -119,7 +119,7 @@ pub(super) struct NamedKey {
 
 impl EncryptionTable {
     /// Checks the values, and gives the settings.
-    pub(crate) fn read(
+    pub fn read(
         &self,
         signature: &AuthenticityHeaders,
         checks: &mut Checks<'_>,
@@ -241,7 +241,7 @@ fn key_id(written: Option<&str>, table: &str, checks: &mut Checks<'_>) -> Option
 }
 
 impl EncryptionSettings {
-    pub(crate) const fn is_off(&self) -> bool {
+    pub const fn is_off(&self) -> bool {
         self.rules.is_empty()
     }
 
@@ -258,12 +258,12 @@ impl EncryptionSettings {
 
     /// Makes the rules encrypt with throwaway keys, so that commands that only preview the output
     /// need no key files.
-    pub(crate) const fn use_dummy_keys(&mut self) {
+    pub const fn use_dummy_keys(&mut self) {
         self.has_dummy_keys = true;
     }
 
     /// The ids of the keys, each once, in the order of the rules.
-    pub(crate) fn key_ids(&self) -> Vec<&str> {
+    pub fn key_ids(&self) -> Vec<&str> {
         let mut ids = Vec::new();
         for id in self.rules.iter().flat_map(EncryptionRuleSettings::key_ids) {
             if !ids.contains(&id) {
@@ -280,7 +280,7 @@ impl EncryptionSettings {
     }
 
     /// The index, the pattern and the key ids of the rule for a subject. An exemption has no keys.
-    pub(crate) fn rule_for(&self, subject: &str) -> Option<(usize, &SubjectPattern, Vec<&str>)> {
+    pub fn rule_for(&self, subject: &str) -> Option<(usize, &SubjectPattern, Vec<&str>)> {
         let mut rules = self.rules.iter().enumerate();
         let (index, rule) = rules.find(|(_, rule)| rule.subject.matches(subject))?;
         Some((index, &rule.subject, rule.key_ids().collect()))
@@ -288,7 +288,7 @@ impl EncryptionSettings {
 
     /// Returns the index of a rule that can encrypt messages of a consumer with these subject
     /// filters. Rules after an exemption that covers the whole filter do not count.
-    pub(crate) fn rule_within(&self, filters: &[String]) -> Option<usize> {
+    pub fn rule_within(&self, filters: &[String]) -> Option<usize> {
         patterns(filters).iter().find_map(|filter| {
             let rules = self.rules.iter().enumerate();
             let mut reached =

@@ -1,8 +1,9 @@
 //! Parses *mission metadata*: a JSON object with free content, which a header or a rule attaches to
 //! a message.
 
+use jetsink_base::json::{JsonError, Object};
+
 use super::settings::{MAX_DOCUMENT_BYTES, MetadataError};
-use crate::base::json::{JsonError, Object};
 
 /// Parses mission metadata, and returns it as canonical JSON. Returns `None` for a blank value.
 pub(super) fn read(value: &[u8]) -> Result<Option<String>, MetadataError> {

@@ -15,19 +15,17 @@ mod settings;
 
 use std::sync::Arc;
 
-#[cfg(feature = "testing")]
+use jetsink_base::reason::{ErrorType, ReasonCode, Stage};
+use jetsink_delivery::Rejection;
+use jetsink_message::envelope::{Envelope, Headers, Metadata, SharedMetadata};
+
+use self::security_labels::SecurityLabelFields;
 pub use settings::AllowedLabels;
 pub use settings::{
     MetadataError, MetadataHeaders, MetadataSettings, MetadataValues, SecurityLabelSettings,
     SecurityLabelTable,
 };
-#[cfg(test)]
-pub(crate) use settings::{MetadataRule, SecurityLabelRule};
-
-use self::security_labels::SecurityLabelFields;
-use crate::base::reason::{ErrorType, ReasonCode, Stage};
-use crate::delivery::Rejection;
-use crate::message::envelope::{Envelope, Headers, Metadata, SharedMetadata};
+pub use settings::{MetadataRule, SecurityLabelRule};
 
 const SECURITY_LABELS: &str = "security labels";
 
@@ -228,5 +226,7 @@ fn rejection(error: &MetadataError) -> Box<Rejection> {
     })
 }
 
+#[cfg(test)]
+mod record_tests;
 #[cfg(test)]
 mod tests;

@@ -4,11 +4,12 @@
 
 use std::collections::BTreeMap;
 
+use jetsink_base::json::Object;
+use jetsink_message::envelope::Metadata;
+
 use super::labels;
 use super::mission::document;
 use super::settings::{AllowedLabels, MetadataError};
-use crate::base::json::Object;
-use crate::message::envelope::Metadata;
 
 /// The value of the field `profile` in security labels.
 const PROFILE: &str = "nats-sinks.security-label.v1";

@@ -4,16 +4,15 @@
 //! security labels of a message. These settings name the header of each field, and give values for
 //! messages without that header.
 
+use jetsink_base::json::JsonError;
+use jetsink_base::subject::SubjectPattern;
+use jetsink_base::value::{ByteSize, Checks, HeaderName, JsonObject, TextOrNothing};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::labels;
-use super::mission;
 use super::security_labels::SecurityLabelFields;
-use crate::base::json::JsonError;
-use crate::base::subject::SubjectPattern;
-use crate::base::value::{ByteSize, Checks, HeaderName, JsonObject, TextOrNothing};
-use crate::stages::settings::warn_of_unreachable;
+use super::{labels, mission};
+use crate::settings::warn_of_unreachable;
 
 /// Bytes of mission metadata, and by default of security labels, as they are received.
 pub(crate) const MAX_DOCUMENT_BYTES: usize = 8192;
@@ -62,7 +61,7 @@ pub struct MetadataHeaders {
 }
 
 impl MetadataHeaders {
-    pub(crate) fn contains(&self, name: &str) -> bool {
+    pub fn contains(&self, name: &str) -> bool {
         let names = [
             &self.priority,
             &self.classification,
@@ -182,13 +181,13 @@ impl MetadataValues {
 
     /// A priority or a classification, trimmed; `None` where it is blank.
     #[must_use]
-    pub fn text_of(text: &str) -> Option<String> {
+    pub(crate) fn text_of(text: &str) -> Option<String> {
         labels::text(text)
     }
 
     /// Labels: each text is split on `;` and trimmed. Blanks and duplicates are dropped.
     #[must_use]
-    pub fn labels_of<'a>(texts: impl IntoIterator<Item = &'a str>) -> Vec<String> {
+    pub(crate) fn labels_of<'a>(texts: impl IntoIterator<Item = &'a str>) -> Vec<String> {
         labels::unique(texts.into_iter().flat_map(|text| text.split(';')))
     }
 
@@ -197,7 +196,7 @@ impl MetadataValues {
     ///
     /// # Errors
     /// The text is not a JSON object within the limits.
-    pub fn mission_metadata_of(text: &str) -> Result<Option<String>, MetadataError> {
+    pub(crate) fn mission_metadata_of(text: &str) -> Result<Option<String>, MetadataError> {
         mission::read(text.as_bytes())
     }
 }

@@ -1,13 +1,13 @@
 //! Where each field comes from, and which values are malformed.
 
+use jetsink_base::subject::SubjectPattern;
+use jetsink_message::envelope::builder::{self, EnvelopeBuilder};
 use proptest::prelude::{
     Just, Strategy, any, prop, prop_assert, prop_assert_eq, prop_oneof, proptest,
 };
 use serde_json::{Value, json};
 
 use super::*;
-use crate::base::subject::SubjectPattern;
-use crate::testing::builders::{self, EnvelopeBuilder};
 
 fn pattern(text: &str) -> SubjectPattern {
     SubjectPattern::parse(text).unwrap()
@@ -38,7 +38,7 @@ fn labels_of(
     profile: impl Into<bytes::Bytes>,
     security: SecurityLabelSettings,
 ) -> Result<Value, String> {
-    let message = builders::envelope(1)
+    let message = builder::envelope(1)
         .header("Nats-Sinks-Priority", "high")
         .header("Nats-Sinks-Labels", "x;y")
         .header("nats-sinks-security-labels", profile);
@@ -60,7 +60,7 @@ fn refused(profile: impl Into<bytes::Bytes>) -> String {
 
 #[test]
 fn headers_are_found_in_any_case() {
-    let message = builders::envelope(1)
+    let message = builder::envelope(1)
         .header("nats-sinks-priority", " high ")
         .header("Nats-Sinks-Priority", " high ")
         .header("Nats-Sinks-Classification", "  ")
@@ -95,7 +95,7 @@ fn a_header_with_two_values_is_a_fault() {
     for name in names.map(|name| format!("Nats-Sinks-{name}")) {
         for again in [name.clone(), name.to_uppercase()] {
             for (first, second) in [("{}", "{\"a\":1}"), ("", "{}"), ("{}", " ")] {
-                let message = builders::envelope(1)
+                let message = builder::envelope(1)
                     .header(&*name, first)
                     .header(&*again, second);
                 let reading = read(with_labels(SecurityLabelSettings::default()), message);
@@ -164,7 +164,7 @@ fn fields(metadata: &Metadata) -> (Option<&str>, Option<&str>, String, Option<&s
 fn a_header_goes_before_the_first_rule_that_sets_the_field_and_that_before_the_default() {
     let reader = MetadataReader::new(rules());
     let read = |message: EnvelopeBuilder| reader.read(&message.build());
-    let of = |subject: &str| read(builders::envelope(1).subject(subject)).metadata;
+    let of = |subject: &str| read(builder::envelope(1).subject(subject)).metadata;
     let default = Some("{\"default\":0}");
     assert_eq!(
         fields(&of("z")),
@@ -178,7 +178,7 @@ fn a_header_goes_before_the_first_rule_that_sets_the_field_and_that_before_the_d
         fields(&of("a.b")),
         (Some("rule 1"), None, "r;s".into(), Some("{\"rule\":2}"))
     );
-    let blank = builders::envelope(1)
+    let blank = builder::envelope(1)
         .subject("a.b")
         .header("Nats-Sinks-Priority", "\t")
         .header("Nats-Sinks-Classification", "own")
@@ -190,7 +190,7 @@ fn a_header_goes_before_the_first_rule_that_sets_the_field_and_that_before_the_d
         (None, Some("own"), String::new(), None)
     );
     assert!(reading.has_labels_header && reading.malformed.is_none());
-    let one = builders::envelope(1)
+    let one = builder::envelope(1)
         .subject("a.z")
         .header("Nats-Sinks-Priority", "own");
     assert_eq!(
@@ -202,7 +202,7 @@ fn a_header_goes_before_the_first_rule_that_sets_the_field_and_that_before_the_d
 #[test]
 fn a_malformed_header_is_a_fault_of_its_message() {
     let mission = |value: &[u8]| {
-        let message = builders::envelope(1)
+        let message = builder::envelope(1)
             .header("Nats-Sinks-Priority", "high")
             .header("Nats-Sinks-Mission-Metadata", value.to_vec());
         let reading = read(rules(), message);
@@ -261,7 +261,7 @@ fn a_header_that_is_no_text_is_never_taken_for_nothing() {
     ] {
         let reading = read(
             rules(),
-            builders::envelope(1).header(header, &b"CANARY\xff"[..]),
+            builder::envelope(1).header(header, &b"CANARY\xff"[..]),
         );
         assert_eq!(reason(&reading), Some(ReasonCode::MissionMetadataInvalid));
         assert_eq!(
@@ -334,7 +334,7 @@ fn gaps_of_a_profile_are_filled_from_the_metadata() {
         expected(None, &[])
     );
     // Without a header, a rule and a default there are no security labels.
-    let message = builders::envelope(1).header("Nats-Sinks-Priority", "high");
+    let message = builder::envelope(1).header("Nats-Sinks-Priority", "high");
     assert_eq!(
         read(with_labels(SecurityLabelSettings::default()), message)
             .metadata
@@ -346,7 +346,7 @@ fn gaps_of_a_profile_are_filled_from_the_metadata() {
 #[test]
 fn filled_values_keep_the_rules_of_the_profile() {
     let filled = |header: &'static str, value: String| {
-        let message = builders::envelope(1)
+        let message = builder::envelope(1)
             .header(header, value)
             .header("Nats-Sinks-Security-Labels", "{\"owner\":\"o\"}");
         reason(&read(
@@ -506,7 +506,7 @@ fn allowed_values() {
         not_allowed("retention_category")
     );
     // Values that are filled in from the metadata must be allowed too.
-    let message = builders::envelope(1)
+    let message = builder::envelope(1)
         .header("Nats-Sinks-Classification", "OPEN")
         .header("Nats-Sinks-Security-Labels", "{}");
     let reading = read(with_labels(security.clone()), message);
@@ -557,7 +557,7 @@ fn security_labels_of_rules_and_the_default() {
             )
         })
     };
-    let message = |subject: &str| builders::envelope(1).subject(subject);
+    let message = |subject: &str| builder::envelope(1).subject(subject);
     assert_eq!(
         of(message("a.b")),
         Some((json!("rule"), json!("rule 1"), json!(["r", "s"])))
@@ -582,7 +582,7 @@ fn security_labels_of_rules_and_the_default() {
 
 #[test]
 fn without_security_labels_their_header_is_plain_data() {
-    let message = builders::envelope(1).header("Nats-Sinks-Security-Labels", "no profile");
+    let message = builder::envelope(1).header("Nats-Sinks-Security-Labels", "no profile");
     let reading = read(MetadataSettings::default(), message);
     assert_eq!(
         (reason(&reading), &*reading.metadata),
@@ -618,7 +618,7 @@ proptest! {
         let mut security = SecurityLabelSettings::default();
         security.default = security.profile_of("{\"owner\":\"default\"}").unwrap();
         settings.security_labels = Some(security);
-        let mut message = builders::envelope(1).subject(subject);
+        let mut message = builder::envelope(1).subject(subject);
         for (name, value) in headers {
             message = message.header(name, value);
         }
@@ -635,7 +635,7 @@ proptest! {
         }
         // Headers with the normal form of this metadata give the same metadata.
         if reading.malformed.is_none() {
-            let again = builders::envelope(1)
+            let again = builder::envelope(1)
                 .header("Nats-Sinks-Priority", metadata.priority.clone().unwrap_or_default())
                 .header("Nats-Sinks-Classification", metadata.classification.clone().unwrap_or_default())
                 .header("Nats-Sinks-Labels", metadata.labels.join(";"))
@@ -668,7 +668,7 @@ proptest! {
             defaults: values(default),
             ..MetadataSettings::default()
         };
-        let mut message = builders::envelope(1).subject("a.b");
+        let mut message = builder::envelope(1).subject("a.b");
         if let Some(value) = header {
             message = message.header("Nats-Sinks-Classification", text(value).unwrap_or_default());
         }

@@ -10,29 +10,28 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use jetsink_message::record::JsonBody;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
-use crate::message::record::JsonBody;
-
-pub(in crate::stages) const FIELD: &str = "_nats_sinks_encryption";
-pub(in crate::stages) const SCHEMA: &str = "nats_sinks.encrypted_payload.v1";
+pub(crate) const FIELD: &str = "_nats_sinks_encryption";
+pub(crate) const SCHEMA: &str = "nats_sinks.encrypted_payload.v1";
 
 /// The fields of an encrypted payload in the format of the program nats-sinks.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(in crate::stages) struct NatsSinksEnvelope {
+pub(crate) struct NatsSinksEnvelope {
     schema: String,
     version: u64,
-    pub(in crate::stages) algorithm: String,
-    pub(in crate::stages) key_id: String,
-    pub(in crate::stages) nonce: String,
-    pub(in crate::stages) nonce_size_bytes: u64,
-    pub(in crate::stages) ciphertext: String,
+    pub(crate) algorithm: String,
+    pub(crate) key_id: String,
+    pub(crate) nonce: String,
+    pub(crate) nonce_size_bytes: u64,
+    pub(crate) ciphertext: String,
     ciphertext_encoding: String,
-    pub(in crate::stages) tag_length: u64,
-    pub(in crate::stages) plaintext_sha256: Option<String>,
-    pub(in crate::stages) plaintext_size_bytes: Option<u64>,
+    pub(crate) tag_length: u64,
+    pub(crate) plaintext_sha256: Option<String>,
+    pub(crate) plaintext_size_bytes: Option<u64>,
 }
 
 /// Returns why a body is not an encrypted payload envelope. The texts are fixed and quote nothing
@@ -57,7 +56,7 @@ fn read(body: &JsonBody<'_>) -> Option<NatsSinksEnvelope> {
 
 impl NatsSinksEnvelope {
     /// Reads and checks the object in [`FIELD`].
-    pub(in crate::stages) fn parse(fields: &str) -> Result<Self, &'static str> {
+    pub(crate) fn parse(fields: &str) -> Result<Self, &'static str> {
         let envelope: Self = serde_json::from_str(fields)
             .map_err(|_| "it does not have exactly the fields of the envelope")?;
         envelope.check().map(|()| envelope)

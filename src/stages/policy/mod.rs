@@ -11,13 +11,13 @@ mod rules;
 mod schema;
 mod settings;
 
-pub(crate) use error::PolicyError;
-pub use settings::{Policy, PolicyRule, PolicySettings, PolicyTable};
+use jetsink_delivery::Rejection;
+use jetsink_message::record::JsonBody;
 
 use self::rules::CompiledPolicy;
 use super::size::SizeChecked;
-use crate::delivery::Rejection;
-use crate::message::record::JsonBody;
+pub(crate) use error::PolicyError;
+pub use settings::{Policy, PolicyRule, PolicySettings, PolicyTable};
 
 /// The rules, and what happens to a message that violates one.
 #[derive(Debug)]

@@ -5,6 +5,11 @@ use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use jetsink_base::position::Position;
+use jetsink_base::reason::{ErrorType, ReasonCode, Stage};
+use jetsink_delivery::Rejection;
+use jetsink_message::envelope::{Body, Envelope, Metadata, Qos};
+use jetsink_message::record::JsonBody;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
@@ -12,11 +17,6 @@ use super::encrypted;
 use super::error::PolicyError;
 use super::schema::CompiledJsonSchema;
 use super::settings::{PolicyRule, PolicySettings};
-use crate::base::position::Position;
-use crate::base::reason::{ErrorType, ReasonCode, Stage};
-use crate::delivery::Rejection;
-use crate::message::envelope::{Body, Envelope, Metadata, Qos};
-use crate::message::record::JsonBody;
 
 #[derive(Debug)]
 pub(super) struct CompiledPolicy {

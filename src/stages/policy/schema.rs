@@ -9,15 +9,15 @@ use std::collections::BTreeSet;
 use std::fmt::{self, Write as _};
 use std::path::Path;
 
+use jetsink_base::input::{Input, InputError, SMALL_FILE, expand_home};
+use jetsink_base::json;
+use jetsink_base::position::Position;
 use jsonschema::error::ValidationErrorKind;
 use jsonschema::paths::Location;
 use jsonschema::{PatternOptions, ValidationError, Validator};
 use serde_json::Value;
 
 use super::branching::{MAX_CHECKS, find_doubling, find_expansion};
-use crate::base::input::{Input, InputError, SMALL_FILE, expand_home};
-use crate::base::json;
-use crate::base::position::Position;
 
 /// Bytes of an error message about a schema. Such a message quotes the schema.
 const MAX_REASON_BYTES: usize = 300;

@@ -2,12 +2,12 @@
 
 use std::path::PathBuf;
 
+use jetsink_base::subject::SubjectPattern;
+use jetsink_base::value::{ByteSize, Checks};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::base::subject::SubjectPattern;
-use crate::base::value::{ByteSize, Checks};
-use crate::stages::UnmatchedSubjectAction;
+use crate::UnmatchedSubjectAction;
 
 /// Whether there is a policy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -38,9 +38,9 @@ pub struct PolicyTable {
     pub enabled: bool,
     /// `enforce` rejects a message that breaks a rule. `warn` counts and logs the violation, and
     /// still passes the message to the sink.
-    pub mode: PolicyMode,
+    pub(crate) mode: PolicyMode,
     /// What happens to a message that no rule covers.
-    pub unmatched_subject_action: UnmatchedSubjectAction,
+    pub(crate) unmatched_subject_action: UnmatchedSubjectAction,
     /// What messages must meet, such as a `json_schema`. All rules that match the subject apply.
     #[schemars(extend("default" = []))]
     pub rules: Vec<PolicyRule>,
@@ -49,7 +49,7 @@ pub struct PolicyTable {
 /// Whether a violation rejects the message, or is only counted and logged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-pub enum PolicyMode {
+pub(crate) enum PolicyMode {
     /// A violation rejects the message.
     #[default]
     Enforce,

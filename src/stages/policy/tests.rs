@@ -3,15 +3,14 @@
 use std::path::PathBuf;
 
 use bytes::Bytes;
+use jetsink_base::reason::{ErrorType, ReasonCode, Stage};
+use jetsink_base::subject::SubjectPattern;
+use jetsink_delivery::{Gate as _, Verdict};
+use jetsink_message::envelope::{Body, Envelope, Metadata, builder};
 use proptest::prelude::{any, prop, prop_assert, proptest};
 
 use super::*;
-use crate::base::reason::{ErrorType, ReasonCode, Stage};
-use crate::base::subject::SubjectPattern;
-use crate::delivery::{Gate as _, Verdict};
-use crate::message::envelope::{Body, Envelope, Metadata};
-use crate::stages::{Gate, GateError, GateSettings, StageError};
-use crate::testing::builders;
+use crate::{Gate, GateError, GateSettings, StageError};
 
 const FIELDS: &str = "the payload is not an object with exactly the fields of the envelope";
 const OMITTED: &str = "a rule looks at the payload, and the durable consumer delivers headers only";
@@ -39,11 +38,11 @@ fn only(ask: impl FnOnce(&mut PolicyRule)) -> CompiledPolicy {
 }
 
 fn body(payload: impl Into<Bytes>) -> Envelope {
-    builders::envelope(1).payload(payload).build()
+    builder::envelope(1).payload(payload).build()
 }
 
 fn omitted(original_size: Option<u64>) -> Envelope {
-    builders::envelope(1)
+    builder::envelope(1)
         .payload("")
         .body(Body::Omitted {
             original_size,
@@ -53,7 +52,7 @@ fn omitted(original_size: Option<u64>) -> Envelope {
 }
 
 fn from_mqtt(header: &'static str) -> Envelope {
-    builders::envelope(1).header("Nmqtt-Pub", header).build()
+    builder::envelope(1).header("Nmqtt-Pub", header).build()
 }
 
 fn check(
@@ -390,7 +389,7 @@ fn the_size_of_the_payload() {
         assert_passes(&asked, &body(payload), &none);
     }
     let position = check(&asked, &body("1234"), &none).unwrap_err().position;
-    assert_eq!(position, Some(crate::base::position::Position::Excess(3)));
+    assert_eq!(position, Some(jetsink_base::position::Position::Excess(3)));
     let detail = "the payload has 4 bytes, the limit of a rule is 3";
     assert_violates(
         &asked,
@@ -510,7 +509,7 @@ fn every_rule_that_matches_applies_in_its_order() {
             ..none.clone()
         },
     );
-    let other = |subject: &str| builders::envelope(1).subject(subject).payload("1").build();
+    let other = |subject: &str| builder::envelope(1).subject(subject).payload("1").build();
     let detail = "a rule for the subject requires a classification";
     assert_violates(
         &both,
@@ -552,7 +551,7 @@ fn within_a_rule_the_order_is_that_of_the_format() {
         own.json_schema = Some(path);
     });
     let mut metadata = Metadata::default();
-    let mut envelope = builders::envelope(1)
+    let mut envelope = builder::envelope(1)
         .header("Nmqtt-Pub", "0")
         .payload("x")
         .build();
@@ -564,7 +563,7 @@ fn within_a_rule_the_order_is_that_of_the_format() {
         |own, _| own.mission_metadata = Some("{\"a\":1}".into()),
         |_, envelope| envelope.payload = format!(" {}", encrypted("", None)).into(),
         |_, envelope| envelope.payload = encrypted("", None).into(),
-        |_, envelope| envelope.headers = crate::message::envelope::Headers::new(),
+        |_, envelope| envelope.headers = jetsink_message::envelope::Headers::new(),
     ];
     let mut reasons = Vec::new();
     for mend in mends {
@@ -630,7 +629,7 @@ fn a_policy_that_only_warns_lets_pass_and_tells_the_first_violation() {
         } else {
             assert_eq!(verdict, Verdict::Rejected(expected));
         }
-        let good = builders::envelope(1)
+        let good = builder::envelope(1)
             .header("Nats-Sinks-Priority", "high")
             .build();
         assert_eq!(gate.judge(&good).verdict, Verdict::Permitted);
@@ -688,7 +687,7 @@ fn two_rules_share_one_schema_file() {
     let both = rules(vec![rule("src.a", ask), rule("src.b", ask)]);
     let detail = "the payload does not fit the schema at the root: type";
     for subject in ["src.a", "src.b"] {
-        let envelope = builders::envelope(1).subject(subject).payload("1").build();
+        let envelope = builder::envelope(1).subject(subject).payload("1").build();
         assert_violates(
             &both,
             &envelope,

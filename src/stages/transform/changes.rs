@@ -6,16 +6,16 @@
 //! a later message with the same key is skipped, the sink keeps the older values.
 
 use bytes::Bytes;
+use jetsink_base::subject::SubjectPattern;
+use jetsink_message::envelope::Envelope;
+use jetsink_message::expression::{Expression, Operand};
+use jetsink_message::record::Record;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::decode::DecodeSettings;
 use super::rule::expects_deletes;
 use super::settings::{FieldAssignment, RuleSettings, TransformSettings};
-use crate::base::subject::SubjectPattern;
-use crate::message::envelope::Envelope;
-use crate::message::expression::{Expression, Operand};
-use crate::message::record::Record;
 
 /// The header with the `op` of a Debezium event, for expressions and for sinks without a key.
 const OPERATION_HEADER: &str = "Debezium-Operation";
@@ -98,37 +98,37 @@ fn can_change(condition: &Expression) -> bool {
 
 impl TransformSettings {
     /// Whether a rule can mark a message as the delete of its key.
-    pub(crate) fn makes_deletes(&self) -> bool {
+    pub fn makes_deletes(&self) -> bool {
         self.rules.iter().any(RuleSettings::decodes_debezium)
             || self.rules_deleting_skipped().next().is_some()
     }
 
     /// Whether a rule can give the delete of a key-value bucket a payload, and so a key.
-    pub(crate) fn gives_deletes_a_payload(&self) -> bool {
+    pub fn gives_deletes_a_payload(&self) -> bool {
         let mut payloads = self.rules.iter().filter_map(|rule| rule.payload.as_ref());
         payloads.any(expects_deletes)
     }
 
     /// The indexes of the rules with `otherwise = "delete"`.
-    pub(crate) fn rules_deleting_skipped(&self) -> impl Iterator<Item = usize> {
+    pub fn rules_deleting_skipped(&self) -> impl Iterator<Item = usize> {
         self.indexes_of(|rule| rule.otherwise == Some(Otherwise::Delete))
     }
 
     /// Returns the indexes of the rules whose `keep` can leave an outdated row, and that do not set
     /// `otherwise`.
-    pub(crate) fn rules_leaving_old_rows(&self) -> impl Iterator<Item = usize> {
+    pub fn rules_leaving_old_rows(&self) -> impl Iterator<Item = usize> {
         self.indexes_of(|rule| {
             rule.otherwise.is_none() && rule.keep.as_ref().is_some_and(can_change)
         })
     }
 
     /// Whether `where` can leave an outdated row.
-    pub(crate) fn filter_leaves_old_rows(&self) -> bool {
+    pub fn filter_leaves_old_rows(&self) -> bool {
         self.filter.as_ref().is_some_and(can_change)
     }
 
     /// The subjects of the rules that decode Debezium's events, and do not skip them all.
-    pub(crate) fn debezium_subjects(&self) -> impl Iterator<Item = &SubjectPattern> {
+    pub fn debezium_subjects(&self) -> impl Iterator<Item = &SubjectPattern> {
         let rules = self.rules.iter();
         let rules = rules.filter(|rule| rule.decodes_debezium() && !rule.skips_all());
         rules.map(|rule| &rule.subject)
@@ -137,79 +137,5 @@ impl TransformSettings {
     fn indexes_of(&self, test: fn(&RuleSettings) -> bool) -> impl Iterator<Item = usize> {
         let rules = self.rules.iter().enumerate();
         rules.filter_map(move |(index, rule)| test(rule).then_some(index))
-    }
-}
-
-#[cfg(feature = "sqlite")]
-#[cfg(test)]
-mod tests {
-    use std::path::Path;
-
-    use crate::config::{self, Environment};
-    use crate::delivery::{Effect, Gate as _};
-    use crate::message::record::Record;
-    use crate::stages::Gate;
-    use crate::testing::builders::envelope;
-
-    const DELETE: &str = r#"{"op":"d","before":{"id":1,"region":"","price":null}}"#;
-    const UPDATE: &str = r#"{"op":"u","after":{"id":1,"region":"us","price":2}}"#;
-
-    /// What a keyed table gets for a payload on the subject `a`.
-    fn outcome(steps: &str, body: &'static str) -> String {
-        let lacks_choice = steps.contains("keep") && !steps.contains("otherwise");
-        let choice = if lacks_choice {
-            "otherwise = 'skip'"
-        } else {
-            ""
-        };
-        let text = format!(
-            "nats.servers = ['nats://127.0.0.1:1']
-             consumer = {{ stream = 'S', durable = 'd', filter_subjects = ['a'] }}
-             sink = {{ type = 'sqlite', sqlite = {{ path = '/db', table = 't', key = ['subject'] }} }}
-             [[transform.rules]]\ndecode = 'debezium'\n{steps}\n{choice}"
-        );
-        let loaded = config::parse(&text, Path::new("t.toml"), &Environment::with([])).unwrap();
-        let gate = Gate::open(loaded.settings.gate).unwrap();
-        let received = envelope(1).subject("a").payload(body).received();
-        let mut record = Record::new(received.envelope().clone());
-        match gate.check_record(&record).effect {
-            Effect::Changed(mut content) => record.transform(&mut content),
-            Effect::Skipped => return "skipped".to_owned(),
-            Effect::Unchanged => return "rejected".to_owned(),
-        }
-        let kind = if record.ends_key() { "delete" } else { "row" };
-        let operation = record.headers.get(super::OPERATION_HEADER);
-        let operation =
-            operation.map_or_else(|| "-".into(), |value| String::from_utf8_lossy(value));
-        format!("{kind} {operation} {}", record.json().unwrap())
-    }
-
-    #[test]
-    fn no_step_skips_a_delete_for_its_values_or_makes_it_a_row() {
-        for (steps, expected) in [
-            ("keep = 'payload.region == \"eu\"'", "delete d"),
-            ("keep = 'coalesce(payload.tier, false)'", "delete d"),
-            ("keep = 'payload.contains(\"eu\")'", "delete d"),
-            ("keep = 'payload.price > 1 && subject == \"b\"'", "skipped"),
-            ("set.total = 'payload.price * 2'", "delete d {\"id\":1,"),
-            ("payload = 'payload.inner'", "delete d {}"),
-            ("remove = ['headers[\"Debezium-Operation\"]']", "delete - {"),
-        ] {
-            let found = outcome(steps, DELETE);
-            assert!(found.starts_with(expected), "{steps}: {found}");
-        }
-    }
-
-    #[test]
-    fn a_skipped_message_ends_its_key_only_on_request() {
-        let keep = "keep = 'payload.region == \"eu\"'\nmask = ['payload.id']";
-        assert_eq!(outcome(keep, UPDATE), "skipped");
-        let deleting = format!("{keep}\notherwise = 'delete'");
-        assert_eq!(
-            outcome(&deleting, UPDATE),
-            r#"delete u {"id":"***","region":"us","price":2}"#
-        );
-        assert_eq!(outcome(&deleting, "null"), "skipped");
-        assert!(outcome("", UPDATE).starts_with("row u"));
     }
 }

@@ -2,7 +2,7 @@
 //! warn of those that never do. The fields are named after the rule's settings.
 
 use super::settings::RuleSettings;
-use crate::stages::watch::{MatchCounter, MatchKind, MatchReport, PathCounters, Sampler};
+use crate::watch::{MatchCounter, MatchKind, MatchReport, PathCounters, Sampler};
 
 #[derive(Debug)]
 pub(super) struct RuleCounters {

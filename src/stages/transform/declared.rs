@@ -1,19 +1,20 @@
 //! Works out which fields of a Protobuf schema reach the sink, and with which types, after a rule
 //! has set, removed and masked fields. `jetsink columns` proposes table columns from the result.
 
+use jetsink_base::subject::SubjectPattern;
+use jetsink_base::value::DataType;
+use jetsink_message::proposal::declared::Declared;
+use jetsink_message::record::PathStep;
+
 use super::edit::EditStep;
 use super::settings::{RedactionMethod, RuleSettings, TransformSettings};
 use super::target::EditTarget;
-use crate::base::subject::SubjectPattern;
-use crate::base::value::DataType;
-use crate::message::proposal::declared::Declared;
-use crate::message::record::PathStep;
 
 impl TransformSettings {
     /// Reads the Protobuf schemas, and returns the type at `path` of the stored payload, with its
     /// fields up to `depth` levels deep. The result has an entry for each rule that overlaps the
     /// subject `filters` and declares that path. Empty `filters` stand for all subjects.
-    pub(crate) fn declared_at(
+    pub fn declared_at(
         &self,
         filters: &[SubjectPattern],
         path: &[PathStep],

@@ -5,15 +5,16 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use jetsink_delivery::Rejection;
+use jetsink_message::expression::{Expression, Failure};
+use jetsink_message::record::Record;
+
 use super::changes::keeps_delete;
 use super::rule::expression_rejection;
 use super::trace::StepTrace;
-use crate::delivery::Rejection;
-use crate::message::expression::{Expression, Failure};
-use crate::message::record::Record;
-use crate::stages::watch::{MatchCounter, MatchKind, MatchReport, PathCounters, Sampler};
+use crate::watch::{MatchCounter, MatchKind, MatchReport, PathCounters, Sampler};
 
-pub(crate) const WHERE_KEY: &str = "transform.where";
+pub const WHERE_KEY: &str = "transform.where";
 
 /// The condition, with counts of its results.
 #[derive(Debug)]

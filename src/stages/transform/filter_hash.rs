@@ -3,15 +3,15 @@
 //! The hash is stored with the durable consumer, so that a later run can notice a changed filter.
 //! The format of the hashed text must therefore never change.
 
+use jetsink_base::text::sha256_hex;
+use jetsink_message::expression::Expression;
 use serde_json::json;
 
 use super::settings::TransformSettings;
-use crate::base::text::sha256_hex;
-use crate::message::expression::Expression;
 
 impl TransformSettings {
     /// The hash of `where` and of the rules' conditions. Masks and other steps do not count.
-    pub(crate) fn filter_hash(&self) -> String {
+    pub fn filter_hash(&self) -> String {
         let text = |condition: &Option<Expression>| {
             Some(condition.as_ref()?.to_string().trim().to_owned())
         };

@@ -4,16 +4,15 @@
 use std::fmt;
 
 use hmac::{Hmac, Mac as _};
+use jetsink_base::json;
+use jetsink_base::secret::{SecretError, SecretSource};
 use sha2::Sha256;
-
-use crate::base::json;
-use crate::base::secret::{SecretError, SecretSource};
 
 const MIN_KEY_BYTES: usize = 32;
 
 /// Why the key of `hash` cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum HashKeyError {
+pub enum HashKeyError {
     /// It cannot be read.
     #[error(transparent)]
     Unreadable(#[from] SecretError),

@@ -5,13 +5,13 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use jetsink_base::json;
+use jetsink_base::value::Checks;
+use jetsink_message::envelope::Headers;
+use jetsink_message::expression::Expression;
+use jetsink_message::record::MEDIA_TYPES;
 
 use super::target::is_reserved_header;
-use crate::base::json;
-use crate::base::value::Checks;
-use crate::message::envelope::Headers;
-use crate::message::expression::Expression;
-use crate::message::record::MEDIA_TYPES;
 
 /// The header that marks the deletes of a key-value bucket. A rule must not remove or forge it.
 pub(super) const KV_OPERATION: &str = "KV-Operation";

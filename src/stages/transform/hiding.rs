@@ -1,23 +1,23 @@
 //! What each transform rule keeps out of the sink, as plain data that a durable can record.
 
+use jetsink_base::subject::SubjectPattern;
+use jetsink_base::text::{digested_name, names_match};
+use jetsink_message::expression::Expression;
+use jetsink_message::record::PathStep;
 use serde::{Deserialize, Serialize};
 
 use super::settings::{
     FieldAssignment, Redaction, RedactionMethod, RuleSettings, TransformSettings,
 };
 use super::target::EditTarget;
-use crate::base::subject::SubjectPattern;
-use crate::base::text::{digested_name, names_match};
-use crate::message::expression::Expression;
-use crate::message::record::PathStep;
 
 /// The values that one rule hides. The rule's expressions are left out, since they can have secrets.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(in crate::stages) struct HidingRule {
-    pub(in crate::stages) subject: SubjectPattern,
+pub(crate) struct HidingRule {
+    pub(crate) subject: SubjectPattern,
     /// The rule has `when`, so a message can pass on to a later rule.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(in crate::stages) conditional: bool,
+    pub(crate) conditional: bool,
     /// The paths of `hash`, `mask` and `remove`, and the optional fields that `set` makes constant.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     paths: Vec<String>,
@@ -33,7 +33,7 @@ pub(in crate::stages) struct HidingRule {
     only: Vec<String>,
     /// The rule's `payload` builds the new payload from only some fields.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(in crate::stages) selects: bool,
+    pub(crate) selects: bool,
     /// The paths that such a `payload` reads.
     #[serde(skip)]
     selected: Vec<String>,
@@ -44,7 +44,7 @@ pub(in crate::stages) struct HidingRule {
 
 /// Something that a rule keeps out of the sink.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum HiddenValue {
+pub enum HiddenValue {
     Path(String),
     /// The original value of a field that `set` replaces.
     Original(String),
@@ -54,7 +54,7 @@ pub(crate) enum HiddenValue {
 
 impl TransformSettings {
     /// The rules in their order. Empty if no rule hides anything.
-    pub(in crate::stages) fn hiding_rules(&self) -> Vec<HidingRule> {
+    pub(crate) fn hiding_rules(&self) -> Vec<HidingRule> {
         // Such a rule stores nothing, and takes no subject away from the later rules.
         let stores_or_decides = |rule: &&RuleSettings| !(rule.skips_all() && rule.when.is_some());
         let rules = self.rules.iter().filter(stores_or_decides);
@@ -70,7 +70,7 @@ impl TransformSettings {
     }
 
     /// The subjects of the rules that have `hash`, `mask` or `remove`.
-    pub(in crate::stages) fn redacted_subjects(&self) -> impl Iterator<Item = &SubjectPattern> {
+    pub(crate) fn redacted_subjects(&self) -> impl Iterator<Item = &SubjectPattern> {
         let rules = self.rules.iter();
         let redacting = rules.filter(|rule| hiding_redactions(rule).next().is_some());
         redacting.map(|rule| &rule.subject)
@@ -130,7 +130,7 @@ impl HidingRule {
     }
 
     /// What happens to a message that matches no rule.
-    pub(in crate::stages) fn hiding_nothing() -> Self {
+    pub(crate) fn hiding_nothing() -> Self {
         Self {
             subject: SubjectPattern::everything(),
             conditional: false,
@@ -144,7 +144,7 @@ impl HidingRule {
         }
     }
 
-    pub(in crate::stages) fn hidden(&self) -> impl Iterator<Item = HiddenValue> {
+    pub(crate) fn hidden(&self) -> impl Iterator<Item = HiddenValue> {
         let paths = self.paths.iter().cloned().map(HiddenValue::Path);
         let originals = self.replaced.iter().cloned().map(HiddenValue::Original);
         let unlisted = self
@@ -155,13 +155,13 @@ impl HidingRule {
 
     /// The values of the payload that the rule evidently hides. An expression can also be a mere
     /// reshaping, so `payload` and most uses of `set` do not count.
-    pub(in crate::stages) fn hidden_in_payload(&self) -> impl Iterator<Item = HiddenValue> {
+    pub(crate) fn hidden_in_payload(&self) -> impl Iterator<Item = HiddenValue> {
         let paths = self.paths.iter().filter(|path| path.starts_with("payload"));
         let unlisted = (!self.only.is_empty()).then_some(HiddenValue::UnlistedFields);
         paths.cloned().map(HiddenValue::Path).chain(unlisted)
     }
 
-    pub(in crate::stages) fn hides(&self, value: &HiddenValue) -> bool {
+    pub(crate) fn hides(&self, value: &HiddenValue) -> bool {
         self.skips
             || match value {
                 HiddenValue::Path(path) => self.hides_path(path),
@@ -175,7 +175,7 @@ impl HidingRule {
     }
 
     /// Whether `payload` takes the value to another path before the rule's masks apply.
-    pub(in crate::stages) fn moves(&self, value: &HiddenValue) -> bool {
+    pub(crate) fn moves(&self, value: &HiddenValue) -> bool {
         match value {
             HiddenValue::Path(path) | HiddenValue::Original(path) => {
                 !self.skips && covers(&self.selected, path)
@@ -203,7 +203,7 @@ impl HidingRule {
         !self.only.is_empty() && target.is_at_fixed_depth() && self.only.iter().all(is_elsewhere)
     }
 
-    pub(in crate::stages) fn digest_names(&mut self) {
+    pub(crate) fn digest_names(&mut self) {
         let lists = [&mut self.paths, &mut self.replaced, &mut self.only];
         for path in lists.into_iter().flatten() {
             *path = digested_name(path);

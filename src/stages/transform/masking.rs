@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use jetsink_base::subject::SubjectPattern;
+
 use super::settings::{FieldAssignment, RedactionMethod, RuleSettings, TransformSettings};
 use super::target::EditTarget;
-use crate::base::subject::SubjectPattern;
 
 impl TransformSettings {
     /// The index and the subject of each rule that masks the value at `path` on some of the `subjects`.
-    pub(crate) fn rules_masking(
+    pub fn rules_masking(
         &self,
         path: &str,
         subjects: &BTreeSet<SubjectPattern>,

@@ -23,35 +23,32 @@ mod spellings;
 mod target;
 mod trace;
 
-#[cfg(test)]
-mod tests;
-
 use std::borrow::Cow;
 
-pub(crate) use self::decode::{DebeziumKind, DebeziumOrigin, NotInSchema, ReplicaEvents};
-pub(crate) use self::filter::WHERE_KEY;
-pub(crate) use self::hash::HashKeyError;
-pub(crate) use self::hiding::HiddenValue;
-pub(super) use self::hiding::HidingRule;
-pub(crate) use self::outline::BodySchema;
-pub(crate) use self::settings::TransformSettings;
-pub(crate) use self::settings::TransformTable;
-pub(crate) use self::trace::{StepReport, TransformReport};
+use jetsink_delivery::{Effect, Rejection};
+use jetsink_message::envelope::{Envelope, SharedMetadata};
+use jetsink_message::record::Record;
 
+pub use self::decode::{DebeziumKind, DebeziumOrigin, NotInSchema, ReplicaEvents};
+pub use self::filter::WHERE_KEY;
 use self::filter::WhereFilter;
 use self::hash::HashKey;
+pub use self::hash::HashKeyError;
+pub use self::hiding::HiddenValue;
+pub(super) use self::hiding::HidingRule;
+pub(crate) use self::outline::BodySchema;
 use self::rule::{TransformContext, TransformRule};
 use self::selection::KeptFields;
+pub use self::settings::TransformSettings;
+pub use self::settings::TransformTable;
 use self::trace::StepTrace;
+pub use self::trace::{StepReport, TransformReport};
 use super::policy::Permitted;
 use super::watch::MatchReport;
-use crate::delivery::{Effect, Rejection};
-use crate::message::envelope::{Envelope, SharedMetadata};
-use crate::message::record::Record;
 
 /// Why the rules of the transform cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum TransformError {
+pub enum TransformError {
     /// The key of `hash`.
     #[error("the hash key of transform cannot be used")]
     HashKey(#[from] HashKeyError),

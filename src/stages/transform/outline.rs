@@ -4,13 +4,14 @@
 //! Protobuf, each outline is paired with the schema of the body that the expression sees, since
 //! earlier steps of the rule can change the body.
 
+use jetsink_message::expression::{Operand, Outline};
+use jetsink_message::proposal::declared::Declared;
+use jetsink_message::record::{PathStep, ValueType};
+
 use super::decode::{MessageType, NotInSchema, PayloadDecoder};
 use super::edit::{EditStep, has_same_letters};
 use super::settings::{RedactionMethod, RuleSettings, TransformSettings};
 use super::target::EditTarget;
-use crate::message::expression::{Operand, Outline};
-use crate::message::proposal::declared::Declared;
-use crate::message::record::{PathStep, ValueType};
 
 /// The schema of a decoded Protobuf body, adjusted for the steps of the rule so far.
 #[derive(Clone, Debug)]
@@ -70,7 +71,7 @@ impl TransformSettings {
 
     /// Whether the value of this header has no effect on a message with this subject, because each
     /// rule that can apply masks or removes it, and no expression reads it.
-    pub(crate) fn discards_header(&self, subject: &str, name: &str) -> bool {
+    pub fn discards_header(&self, subject: &str, name: &str) -> bool {
         let discards = |rule: &RuleSettings| {
             rule.redactions.iter().any(|redaction| {
                 redaction.method != RedactionMethod::Hash
@@ -98,7 +99,7 @@ impl TransformSettings {
     }
 
     /// Returns the outline of `transform.where`, if that is set.
-    pub(crate) fn filter_outline(&self) -> Option<Outline> {
+    pub fn filter_outline(&self) -> Option<Outline> {
         Some(self.filter.as_ref()?.outline())
     }
 }

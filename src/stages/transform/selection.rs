@@ -1,12 +1,13 @@
 //! The setting `only` of a transform rule: the payload fields to keep. All other fields are
 //! dropped, except for the fields that the rule's `set` writes.
 
+use jetsink_base::value::{Checks, InvalidValue};
+use jetsink_message::expression::Outline;
+use jetsink_message::record::{FieldPath, PathStep};
+
 use super::edit::{self, EditError, EditStep};
 use super::settings::FieldAssignment;
 use super::target::EditTarget;
-use crate::base::value::{Checks, InvalidValue};
-use crate::message::expression::Outline;
-use crate::message::record::{FieldPath, PathStep};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct KeptFields {

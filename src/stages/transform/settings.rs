@@ -6,6 +6,12 @@
 
 use std::collections::BTreeMap;
 
+use jetsink_base::secret::{SecretSource, written_credentials};
+use jetsink_base::secret_setting;
+use jetsink_base::subject::SubjectPattern;
+use jetsink_base::value::{ByteSize, Checks, InvalidValue};
+use jetsink_message::expression::{BodyExpression, Expression, Outline};
+use jetsink_message::record::FieldPath;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -17,22 +23,15 @@ use super::hash::HashKey;
 use super::headers::HeaderAssignment;
 use super::selection::KeptFields;
 use super::target::{EditTarget, field_names};
-use crate::base::secret::SecretSource;
-use crate::base::secret::written_credentials;
-use crate::base::subject::SubjectPattern;
-use crate::base::value::secret::secret_setting;
-use crate::base::value::{ByteSize, Checks, InvalidValue};
-use crate::message::expression::{BodyExpression, Expression, Outline};
-use crate::message::record::FieldPath;
-use crate::stages::authenticity::AuthenticityHeaders;
-use crate::stages::settings::refuse_unreachable;
+use crate::authenticity::AuthenticityHeaders;
+use crate::settings::refuse_unreachable;
 
 secret_setting! { HashKeySetting, "the key of `hash`, a text of at least 32 bytes": "hash_key_file", "hash_key_env", "hash_key_credential" }
 
 /// Rules that skip messages or change them before the sink.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(default)]
-pub(crate) struct TransformTable {
+pub struct TransformTable {
     /// A condition for all messages, which applies after `decode` and before the other steps of a
     /// rule. A message is skipped if the condition is false, or if the message lacks one of its fields.
     /// See docs/guides/transform.md#one-condition-for-all-messages. Example: `"payload.total > 100"`.
@@ -138,7 +137,7 @@ impl Default for RuleTable {
 
 /// The checked rules of `[transform]`. The default has none; others come from the configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct TransformSettings {
+pub struct TransformSettings {
     /// The setting `where`.
     pub(super) filter: Option<Expression>,
     pub(super) rules: Vec<RuleSettings>,
@@ -147,9 +146,9 @@ pub(crate) struct TransformSettings {
     hash_key: Option<SecretSource>,
     allow_skip_loss: bool,
     /// The events of Debezium that the sink can apply besides ordinary changes.
-    pub(crate) replica_events: ReplicaEvents,
+    pub replica_events: ReplicaEvents,
     /// What the sink needs of a delete whose row the filters exclude. `None`: all of it.
-    pub(crate) key_of_deletes: Option<Vec<FieldPath>>,
+    pub key_of_deletes: Option<Vec<FieldPath>>,
 }
 
 /// One validated rule. [`RuleTable`] describes the fields.
@@ -172,10 +171,10 @@ pub(super) struct RuleSettings {
 /// The paths that a later rule hides, and that the rule in front of it does not. Each rule is given
 /// by its index and its subject.
 #[derive(Debug)]
-pub(crate) struct SkippedMasks<'a> {
-    pub(crate) first: (usize, &'a SubjectPattern),
-    pub(crate) later: (usize, &'a SubjectPattern),
-    pub(crate) paths: Vec<&'a str>,
+pub struct SkippedMasks<'a> {
+    pub first: (usize, &'a SubjectPattern),
+    pub later: (usize, &'a SubjectPattern),
+    pub paths: Vec<&'a str>,
 }
 
 /// One entry of `set`.
@@ -217,7 +216,7 @@ impl RedactionMethod {
 
 impl TransformTable {
     /// Checks the values, and gives the settings.
-    pub(crate) fn read(
+    pub fn read(
         &self,
         signature: &AuthenticityHeaders,
         checks: &mut Checks<'_>,
@@ -492,13 +491,13 @@ impl RuleSettings {
 
 impl TransformSettings {
     /// The credentials that `payload` writes into a message, as for the body of a webhook.
-    pub(crate) fn written_credentials(&self) -> Vec<String> {
+    pub fn written_credentials(&self) -> Vec<String> {
         let payloads = self.rules.iter().filter_map(|rule| rule.payload.as_ref());
         let credentials = payloads.flat_map(|payload| written_credentials(&payload.to_string()));
         credentials.collect()
     }
 
-    pub(crate) const fn is_off(&self) -> bool {
+    pub const fn is_off(&self) -> bool {
         self.rules.is_empty() && self.filter.is_none()
     }
 
@@ -515,7 +514,7 @@ impl TransformSettings {
 
     /// The rules that store values which a later rule for overlapping subjects hides. It is easy to
     /// forget that only the first matching rule applies. A rule without steps is a written exemption.
-    pub(crate) fn skipped_masks(&self) -> Vec<SkippedMasks<'_>> {
+    pub fn skipped_masks(&self) -> Vec<SkippedMasks<'_>> {
         let rules = self.rules.iter().enumerate();
         let mut skipped = Vec::new();
         for (index, rule) in rules.clone() {
@@ -538,7 +537,7 @@ impl TransformSettings {
 
     /// Reads the key of `hash`, and returns a warning if it has white space around it. jetsink
     /// cannot trim the key, since stored hashes depend on that white space.
-    pub(crate) fn hash_key_warning(&self) -> Option<String> {
+    pub fn hash_key_warning(&self) -> Option<String> {
         let source = self.needed_key()?;
         let key = source.read_verbatim().ok()?;
         (key.expose().trim() != key.expose()).then(|| {
@@ -552,7 +551,7 @@ impl TransformSettings {
 
     /// Tells one key of `hash` from another, and is too short to confirm a guess. `None` if no rule needs
     /// the key, or if it cannot be read.
-    pub(crate) fn hash_key_fingerprint(&self) -> Option<String> {
+    pub fn hash_key_fingerprint(&self) -> Option<String> {
         let key = HashKey::read(self.needed_key()?).ok()?;
         let mut fingerprint = key.of_bytes(b"jetsink.pipeline");
         fingerprint.truncate(6);
@@ -561,21 +560,21 @@ impl TransformSettings {
 
     /// Returns whether the transform can skip messages: by `keep` or `where`, or as Debezium
     /// tombstones.
-    pub(crate) fn can_skip(&self) -> bool {
+    pub fn can_skip(&self) -> bool {
         self.has_filter() || self.rules.iter().any(RuleSettings::decodes_debezium)
     }
 
-    pub(crate) fn has_filter(&self) -> bool {
+    pub fn has_filter(&self) -> bool {
         self.filter.is_some() || self.rules.iter().any(|rule| rule.keep.is_some())
     }
 
     /// Whether the transform has `keep` or `where`, and `allow_skip_loss` is off.
-    pub(crate) fn needs_kept_source(&self) -> bool {
+    pub fn needs_kept_source(&self) -> bool {
         !self.allow_skip_loss && self.has_filter()
     }
 
     /// The key of the first setting that reads or changes the payload.
-    pub(crate) fn first_key_using_body(&self) -> Option<String> {
+    pub fn first_key_using_body(&self) -> Option<String> {
         if self.filter.as_ref().is_some_and(Expression::reads_body) {
             return Some(WHERE_KEY.to_owned());
         }
@@ -584,7 +583,7 @@ impl TransformSettings {
     }
 
     /// The index of the first rule that decodes binary payloads of some of these subjects.
-    pub(crate) fn first_rule_decoding(&self, subjects: &SubjectPattern) -> Option<usize> {
+    pub fn first_rule_decoding(&self, subjects: &SubjectPattern) -> Option<usize> {
         for (index, rule) in self.rules.iter().enumerate() {
             let is_binary = rule
                 .decode
@@ -601,7 +600,7 @@ impl TransformSettings {
     }
 
     /// The headers that rules hide, in lower case.
-    pub(crate) fn redacted_headers(&self) -> impl Iterator<Item = &str> {
+    pub fn redacted_headers(&self) -> impl Iterator<Item = &str> {
         self.redactions()
             .filter_map(|redaction| match &redaction.target {
                 EditTarget::Header(name) => Some(name.as_str()),
@@ -624,7 +623,7 @@ impl TransformSettings {
     }
 
     /// Lets `hash` act as `mask`, for commands that read no key.
-    pub(crate) fn forget_hash_key(&mut self) {
+    pub fn forget_hash_key(&mut self) {
         self.hash_key = None;
     }
 

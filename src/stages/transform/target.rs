@@ -4,9 +4,10 @@
 //! A path is a list of *steps*. `[*]` selects every item of an array, `..name` a key at any depth,
 //! and `.~name` every spelling of a key in upper or lower case.
 
+use jetsink_base::value::InvalidValue;
+use jetsink_message::record::{PathStep, parse_step};
+
 use super::edit::{EditStep, KeySearch};
-use crate::base::value::InvalidValue;
-use crate::message::record::{PathStep, parse_step};
 
 /// The prefixes of the headers that a rule must not change. They identify the message, or their
 /// values are also stored in other fields of the record.

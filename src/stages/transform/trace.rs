@@ -3,29 +3,28 @@
 
 use std::fmt;
 
+use jetsink_delivery::{Effect, Rejection};
 use serde::Serialize;
-
-use crate::delivery::{Effect, Rejection};
 
 /// The rule that applied to one message, with the results of its steps.
 #[derive(Debug)]
-pub(crate) struct TransformReport {
+pub struct TransformReport {
     /// The key of the rule in the configuration; `None` if no rule matches.
-    pub(crate) rule: Option<String>,
-    pub(crate) subject: Option<String>,
+    pub rule: Option<String>,
+    pub subject: Option<String>,
     /// The steps that have ended, in their order.
-    pub(crate) steps: Vec<StepReport>,
-    pub(crate) outcome: Result<Effect, Box<Rejection>>,
+    pub steps: Vec<StepReport>,
+    pub outcome: Result<Effect, Box<Rejection>>,
 }
 
 /// One step and its result.
 #[derive(Debug, Serialize)]
-pub(crate) struct StepReport {
+pub struct StepReport {
     /// The key within the rule, such as `keep`.
-    pub(crate) step: &'static str,
+    pub step: &'static str,
     /// The step's expression or path, as the configuration has it.
-    pub(crate) asked: String,
-    pub(crate) result: String,
+    pub asked: String,
+    pub result: String,
 }
 
 /// Collects the reports of the steps. A trace that is off, as in the daemon, formats nothing.

@@ -6,9 +6,8 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use jetsink_base::text::counted;
 use parking_lot::Mutex;
-
-use crate::base::text::counted;
 
 /// The number of messages that are all examined before sampling begins. A warning also needs a gap
 /// of this many messages.
@@ -45,7 +44,7 @@ impl Sampler {
 
 /// The event that a counter counts as a match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum MatchKind {
+pub enum MatchKind {
     /// The subject of a rule matches.
     Subject,
     /// A `when` is true.
@@ -76,11 +75,11 @@ pub(crate) struct MatchCounter {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct MatchCounts {
-    pub(crate) examined: u64,
-    pub(crate) matched: u64,
+pub struct MatchCounts {
+    pub examined: u64,
+    pub matched: u64,
     /// The number of matching values. One message can have several.
-    pub(crate) values: u64,
+    pub values: u64,
     /// The examined messages since the last match.
     misses: u64,
     /// The estimated number of all messages since the last match: the sum of the misses' weights.
@@ -89,18 +88,18 @@ pub(crate) struct MatchCounts {
 
 /// A snapshot of a [`MatchCounter`].
 #[derive(Clone, Debug)]
-pub(crate) struct MatchReport {
-    pub(crate) role: MatchKind,
+pub struct MatchReport {
+    pub role: MatchKind,
     /// The key in the configuration.
-    pub(crate) key: String,
+    pub key: String,
     /// The path, the subject pattern or the condition, as it is written.
-    pub(crate) target: String,
-    pub(crate) counts: MatchCounts,
+    pub target: String,
+    pub counts: MatchCounts,
 }
 
 /// Whether more messages can follow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Horizon {
+pub enum Horizon {
     Open,
     /// The end of a backfill: even a few messages are all the evidence that there will be.
     Final,
@@ -219,7 +218,7 @@ impl MatchReport {
 
     /// Returns the sentence that says that nothing has matched. `messages` is a phrase like "12
     /// messages".
-    pub(crate) fn without_match(&self, messages: &str) -> String {
+    pub fn without_match(&self, messages: &str) -> String {
         let Self { key, target, .. } = self;
         match self.role {
             MatchKind::Subject => format!("{key}: subject {target} matched none of {messages}"),

@@ -5,11 +5,12 @@
 
 use std::collections::BTreeSet;
 
+use jetsink_message::proposal::declared::Declared;
+use jetsink_message::record::{PathStep, child_path};
+
 use super::counter::MatchReport;
 use super::settings::RuleContext;
-use crate::message::proposal::declared::Declared;
-use crate::message::record::{PathStep, child_path};
-use crate::stages::transform::TransformSettings;
+use crate::transform::TransformSettings;
 
 /// Limits the nesting, since a schema can be recursive. The columns that jetsink proposes go
 /// equally deep.

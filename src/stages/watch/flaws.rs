@@ -2,26 +2,27 @@
 //! schema lacks, and comparisons that can never match. The search works on each expression's
 //! [`Outline`], which lists the paths that it reads, its comparisons and its doubtful constructs.
 
+use jetsink_base::text;
+use jetsink_message::expression::{Comparison, Literal, Outline};
+use jetsink_message::record::{FieldPath, ValueType};
+
 use super::settings::RuleContext;
 use super::subjects::ReachableSubjects;
-use crate::base::text;
-use crate::message::expression::{Comparison, Literal, Outline};
-use crate::message::record::{FieldPath, ValueType};
-use crate::stages::transform::{BodySchema, NotInSchema, TransformSettings, WHERE_KEY};
+use crate::transform::{BodySchema, NotInSchema, TransformSettings, WHERE_KEY};
 
 /// A mistake in the configuration, with its remedy.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Flaw {
-    pub(crate) kind: FlawKind,
+pub struct Flaw {
+    pub kind: FlawKind,
     /// The key in the configuration.
-    pub(crate) key: String,
+    pub key: String,
     /// The description of the mistake.
-    pub(crate) seen: String,
-    pub(crate) remedy: String,
+    pub seen: String,
+    pub remedy: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum FlawKind {
+pub enum FlawKind {
     /// No message can have the subject of a rule.
     Unreachable,
     /// An unreachable rule that comes from a shared file, and is probably meant for another
@@ -35,7 +36,7 @@ pub(crate) enum FlawKind {
 }
 
 /// Checks the paths and comparisons of the transform and of the sink. Reads the Protobuf schemas.
-pub(crate) fn flaws_of_paths(
+pub fn flaws_of_paths(
     transform: &TransformSettings,
     context: &RuleContext,
     reach: &ReachableSubjects,

@@ -13,34 +13,31 @@ mod flaws;
 mod paths;
 mod settings;
 mod subjects;
-pub(crate) mod unmapped;
+pub mod unmapped;
 
-#[cfg(test)]
-mod tests;
-
-pub(crate) use self::counter::{Horizon, MatchKind, MatchReport};
+pub use self::counter::{Horizon, MatchKind, MatchReport};
 pub(super) use self::counter::{MatchCounter, SampleWeight, Sampler};
 pub(super) use self::declared::DeclaredPaths;
-pub(crate) use self::flaws::{Flaw, FlawKind, flaws_of_paths};
+pub use self::flaws::{Flaw, FlawKind, flaws_of_paths};
 pub(super) use self::paths::{PathCounters, SinkWatch};
-pub(crate) use self::settings::RuleContext;
+pub use self::settings::RuleContext;
 use self::settings::key_within_sink;
 pub(super) use self::subjects::SubjectWatch;
-pub(crate) use self::subjects::{ReachableSubjects, SubjectRule, flaws_of_subjects, subject_rules};
+pub use self::subjects::{ReachableSubjects, SubjectRule, flaws_of_subjects, subject_rules};
 
 /// A rule or path that the operator should look at.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct RuleMismatch {
-    pub(crate) role: MatchKind,
+pub struct RuleMismatch {
+    pub role: MatchKind,
     /// Identifies the warning. Unlike `text`, it stays the same while the counts change.
-    pub(crate) id: String,
-    pub(crate) text: String,
-    pub(crate) stake: MismatchStake,
+    pub id: String,
+    pub text: String,
+    pub stake: MismatchStake,
 }
 
 /// What can go wrong if a rule or path does not match.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum MismatchStake {
+pub enum MismatchStake {
     /// Values are stored that a mask or encryption was meant to hide.
     Exposure,
     /// A column of the table stays empty.

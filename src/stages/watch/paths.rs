@@ -7,14 +7,15 @@
 
 use std::borrow::Cow;
 
+use jetsink_base::json::{self, Members};
+use jetsink_delivery::Effect;
+use jetsink_message::envelope::{Body, SharedMetadata};
+use jetsink_message::expression::{Item, Operand, Outline, RowExpression};
+use jetsink_message::record::{JsonBody, Record};
+
 use super::counter::{MatchCounter, MatchKind, MatchReport, SampleWeight, Sampler};
 use super::settings::{RuleContext, key_within_sink};
 use super::unmapped::{FieldsWithoutColumn, UnmappedFields};
-use crate::base::json::{self, Members};
-use crate::delivery::Effect;
-use crate::message::envelope::{Body, SharedMetadata};
-use crate::message::expression::{Item, Operand, Outline, RowExpression};
-use crate::message::record::{JsonBody, Record};
 
 /// The match counters of field paths that all read the same version of a message.
 #[derive(Debug, Default)]

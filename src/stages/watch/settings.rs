@@ -1,13 +1,13 @@
 //! The facts from the rest of the configuration that jetsink needs to warn of rules and field paths
 //! that never match. They are collected while the configuration is loaded.
 
-use crate::base::value::Form;
-use crate::message::expression::{BodyExpression, Outline, RowExpression};
-use crate::message::record::Template;
+use jetsink_base::value::Form;
+use jetsink_message::expression::{BodyExpression, Outline, RowExpression};
+use jetsink_message::record::Template;
 
 /// The field paths that the sink reads, and the sections that come from a shared file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct RuleContext {
+pub struct RuleContext {
     /// The key of each sink setting that takes values from messages, with the field paths that it
     /// reads.
     pub(super) sink_values: Vec<(String, Outline)>,
@@ -16,7 +16,7 @@ pub(crate) struct RuleContext {
     /// The sink writes into a database, and stores only the fields that its settings name.
     pub(super) has_table: bool,
     /// A column stores the whole payload, so a field without a column is not lost.
-    pub(crate) stores_payload: bool,
+    pub stores_payload: bool,
     /// The sink's setting `known_fields`.
     pub(super) known_fields: Vec<String>,
     inherited_sections: Vec<String>,
@@ -24,13 +24,13 @@ pub(crate) struct RuleContext {
 
 impl RuleContext {
     /// Notes that the sink finds the column of each field itself.
-    pub(crate) const fn note_all_fields_stored(&mut self) {
+    pub const fn note_all_fields_stored(&mut self) {
         self.has_table = false;
     }
 
     /// Notes the field paths that the sink setting `key` reads. `text` is the setting's value, and
     /// `form` says whether that value is a template, an expression or something else.
-    pub(crate) fn add_sink_text(&mut self, key: &str, text: &str, form: Form) {
+    pub fn add_sink_text(&mut self, key: &str, text: &str, form: Form) {
         self.has_table |= matches!(key_within_sink(key), Some("table" | "ledger"));
         if key_within_sink(key).is_some_and(|key| key.starts_with("known_fields[")) {
             return self.known_fields.push(text.to_owned());
@@ -59,11 +59,11 @@ impl RuleContext {
     }
 
     /// Notes a section that the file takes from another one by `extends`.
-    pub(crate) fn add_inherited(&mut self, section: String) {
+    pub fn add_inherited(&mut self, section: String) {
         self.inherited_sections.push(section);
     }
 
-    pub(in crate::stages) fn is_inherited(&self, section: &str) -> bool {
+    pub(crate) fn is_inherited(&self, section: &str) -> bool {
         self.inherited_sections.iter().any(|name| name == section)
     }
 }

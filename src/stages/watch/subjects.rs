@@ -4,23 +4,24 @@
 
 use std::collections::BTreeSet;
 
+use jetsink_base::subject::SubjectPattern;
+use jetsink_base::text;
+use jetsink_jetstream::api::StreamConfig;
+use jetsink_message::envelope::Envelope;
+
 use super::counter::{MatchCounter, MatchKind, MatchReport, Sampler};
 use super::flaws::{Flaw, FlawKind};
 use super::settings::RuleContext;
-use crate::base::subject::SubjectPattern;
-use crate::base::text;
-use crate::jetstream::api::StreamConfig;
-use crate::message::envelope::Envelope;
-use crate::stages::GateSettings;
-use crate::stages::authenticity::Authenticity;
-use crate::stages::policy::Policy;
+use crate::GateSettings;
+use crate::authenticity::Authenticity;
+use crate::policy::Policy;
 
 /// A rule of any stage.
 #[derive(Clone, Debug)]
-pub(crate) struct SubjectRule {
-    pub(crate) section: &'static str,
+pub struct SubjectRule {
+    pub section: &'static str,
     index: usize,
-    pub(crate) subject: SubjectPattern,
+    pub subject: SubjectPattern,
     /// The rule has `when`, so its subject alone does not say which messages it gets.
     has_condition: bool,
     /// The keys with which the rule encrypts or verifies.
@@ -29,19 +30,19 @@ pub(crate) struct SubjectRule {
 
 impl SubjectRule {
     /// Returns the rule's key in the configuration, such as `transform.rules[0]`.
-    pub(crate) fn key(&self) -> String {
+    pub fn key(&self) -> String {
         format!("{}.rules[{}]", self.section, self.index)
     }
 
     /// Returns whether a message that matches this rule's subject skips the later rules of its
     /// section.
-    pub(crate) fn is_exclusive(&self) -> bool {
+    pub fn is_exclusive(&self) -> bool {
         !self.has_condition && !matches!(self.section, "pre_sink_policy" | "message_metadata")
     }
 }
 
 /// The rules of the stages that are on, in the order in which they run.
-pub(crate) fn subject_rules(settings: &GateSettings) -> Vec<SubjectRule> {
+pub fn subject_rules(settings: &GateSettings) -> Vec<SubjectRule> {
     let mut rules = Vec::new();
     let mut add = |section, subjects: &mut dyn Iterator<Item = &SubjectPattern>| {
         rules.extend(subjects.enumerate().map(|(index, subject)| SubjectRule {
@@ -95,7 +96,7 @@ fn key_ids(settings: &GateSettings, section: &str, index: usize) -> Vec<String> 
 
 /// The subjects that messages can have. A subject must match both lists; an empty list matches all.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ReachableSubjects {
+pub struct ReachableSubjects {
     /// The subjects that the stream captures.
     captured: Vec<SubjectPattern>,
     /// The subject filters of the consumer.
@@ -105,11 +106,7 @@ pub(crate) struct ReachableSubjects {
 impl ReachableSubjects {
     /// Combines the stream's subjects with the consumer's `filters`. In a partitioned stream, pass
     /// the filters without the partition's token, because the stages see subjects without it.
-    pub(crate) fn new(
-        stream: Option<&StreamConfig>,
-        filters: &[String],
-        is_partitioned: bool,
-    ) -> Self {
+    pub fn new(stream: Option<&StreamConfig>, filters: &[String], is_partitioned: bool) -> Self {
         // Mirrors, sources and subject transforms bring other subjects than those of the stream.
         let has_only_own_subjects = |stream: &&StreamConfig| {
             let mut transforms = stream.transforms().into_iter();
@@ -129,7 +126,7 @@ impl ReachableSubjects {
     }
 
     /// The patterns that together match every reachable subject, and no other.
-    pub(crate) fn patterns(&self) -> BTreeSet<SubjectPattern> {
+    pub fn patterns(&self) -> BTreeSet<SubjectPattern> {
         let set = |list: &[SubjectPattern]| match list {
             [] => BTreeSet::from([SubjectPattern::everything()]),
             list => list.iter().cloned().collect(),
@@ -148,7 +145,7 @@ impl ReachableSubjects {
 
 /// Returns a flaw for each rule whose subject the stream or the consumer never delivers, and for each
 /// key that no message reaches.
-pub(crate) fn flaws_of_subjects<'a>(
+pub fn flaws_of_subjects<'a>(
     rules: impl IntoIterator<Item = &'a SubjectRule>,
     reach: &ReachableSubjects,
     context: &RuleContext,

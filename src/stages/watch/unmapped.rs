@@ -6,19 +6,19 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_base::json::Members;
+use jetsink_base::value::DataType;
+use jetsink_message::expression::{Operand, Outline};
+use jetsink_message::proposal::column::ProposedColumn;
+use jetsink_message::proposal::names::{
+    RESERVED, is_field_name, is_system_column, numbered, snake_case,
+};
+use jetsink_message::proposal::shape::{Shape, declared_options};
+use jetsink_message::record::{FieldPath, FieldTree, child_path};
 use parking_lot::Mutex;
 
 use super::settings::key_within_sink;
-use crate::base::clock::Timestamp;
-use crate::base::json::Members;
-use crate::base::value::DataType;
-use crate::message::expression::{Operand, Outline};
-use crate::message::proposal::column::ProposedColumn;
-use crate::message::proposal::names::{
-    RESERVED, is_field_name, is_system_column, numbered, snake_case,
-};
-use crate::message::proposal::shape::{Shape, declared_options};
-use crate::message::record::{FieldPath, FieldTree, child_path};
 
 /// The most unmapped fields that are remembered.
 const MAX_FIELDS: usize = 500;
@@ -42,17 +42,17 @@ struct UnmappedField {
 
 /// The fields that no column reads.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct FieldsWithoutColumn {
+pub struct FieldsWithoutColumn {
     /// A proposed TOML line of `columns` for each field, the newest field last. The lines contain
     /// keys of payloads, so they must not be logged.
-    pub(crate) lines: Vec<String>,
+    pub lines: Vec<String>,
     /// Whether a column stores the whole payload or item, and so these fields too.
-    pub(crate) are_in_payload: bool,
+    pub are_in_payload: bool,
 }
 
 /// Collects the fields without a column. It does nothing for a sink without `columns`.
 #[derive(Debug, Default)]
-pub(crate) struct UnmappedFields {
+pub struct UnmappedFields {
     payload: FieldTree,
     item: FieldTree,
     columns: BTreeSet<String>,
@@ -99,7 +99,7 @@ impl UnmappedFields {
     }
 
     /// For columns that each store one of these paths.
-    pub(crate) fn beside<'a>(paths: impl Iterator<Item = &'a FieldPath>) -> Self {
+    pub fn beside<'a>(paths: impl Iterator<Item = &'a FieldPath>) -> Self {
         let mut fields = Self::default();
         for path in paths.filter(|path| path.reads_body()) {
             fields.payload.add(path.payload_steps().unwrap_or_default());
@@ -108,12 +108,12 @@ impl UnmappedFields {
     }
 
     /// The path of the unmapped field at this position, in the order in which they appeared.
-    pub(crate) fn path_at(&self, position: usize) -> Option<String> {
+    pub fn path_at(&self, position: usize) -> Option<String> {
         Some(self.found.lock().get(position)?.path.clone())
     }
 
     /// Searches a payload, and the first items of the array that `rows` gives.
-    pub(crate) fn examine(&self, payload: &str, rows: Option<&str>, stored_at: Timestamp) {
+    pub fn examine(&self, payload: &str, rows: Option<&str>, stored_at: Timestamp) {
         let mut search = UnmappedFieldSearch {
             found: &mut self.found.lock(),
             stored_at,
@@ -218,8 +218,9 @@ fn overlap(one: &str, other: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_message::expression::RowExpression;
+
     use super::*;
-    use crate::message::expression::RowExpression;
 
     fn lines(settings: &[(&str, &str)], payload: &str, rows: Option<&str>) -> Vec<String> {
         let value = |(key, text): &(&str, &str)| {

@@ -1,7 +1,8 @@
 //! Raises a warning: logs each of its causes once, and shows all that last.
 
+use jetsink_diagnostics::{Finding, Lifetime, Warning};
+
 use super::Health;
-use crate::diagnostics::{Finding, Lifetime, Warning};
 
 /// The most causes of warnings that jetsink remembers, and the most that one warning names.
 const MAX_CAUSES: usize = 256;
@@ -19,7 +20,7 @@ pub(super) struct Cause {
 impl Health {
     /// Raises or renews a warning, for its declared lifetime. `key` tells its causes apart. A new
     /// cause goes into the log and the history, and the result says whether it was new.
-    pub(crate) fn raise(&self, warning: Warning, key: &str, text: &str) -> bool {
+    pub fn raise(&self, warning: Warning, key: &str, text: &str) -> bool {
         let is_new = self.note_cause(warning, key, text);
         if is_new {
             let Finding { code, remedy, .. } =
@@ -30,7 +31,7 @@ impl Health {
     }
 
     /// As [`raise`](Self::raise), with the code and the remedy of a finding.
-    pub(crate) fn raise_finding(&self, warning: Warning, key: &str, finding: &Finding) -> bool {
+    pub fn raise_finding(&self, warning: Warning, key: &str, finding: &Finding) -> bool {
         let text = finding.text();
         let is_new = self.note_cause(warning, key, &text);
         if is_new {
@@ -79,7 +80,7 @@ impl Health {
     }
 
     /// Forgets the causes of a warning that have ended. The warning ends with its last cause.
-    pub(crate) fn retain_causes(&self, warning: Warning, lasts: impl Fn(&str) -> bool) {
+    pub fn retain_causes(&self, warning: Warning, lasts: impl Fn(&str) -> bool) {
         let mut causes = self.shared.causes.lock();
         causes.retain(|cause| cause.warning != warning || lasts(&cause.key));
         if causes.iter().all(|cause| cause.warning != warning) {

@@ -8,14 +8,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use jetsink_base::activity::Activity;
+use jetsink_base::clock::{Clock as _, SystemClock, Timestamp};
+use jetsink_diagnostics::{Detail, Finding, Lifetime, NotReady, RemedyContext, Warning};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use self::causes::Cause;
 use super::partition::Assignment;
-use crate::base::activity::Activity;
-use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::diagnostics::{Detail, Finding, Lifetime, NotReady, RemedyContext, Warning};
 
 /// The most changes that `/status` shows.
 const MAX_CHANGES: usize = 30;
@@ -39,7 +39,7 @@ pub struct Health {
 
 /// The details of a reason or of a warning.
 #[derive(Clone, Debug)]
-pub(crate) struct ActiveCondition {
+pub struct ActiveCondition {
     detail: Detail,
     since: Timestamp,
 }
@@ -126,7 +126,7 @@ impl Health {
     }
 
     /// As [`not_ready`](Self::not_ready), for a cause of which the caller has just warned.
-    pub(crate) fn not_ready_as_warned(&self, reason: NotReady, detail: impl Into<Detail>) {
+    pub fn not_ready_as_warned(&self, reason: NotReady, detail: impl Into<Detail>) {
         let detail = detail.into();
         if self.add_reason(reason, &detail) {
             tracing::info!(
@@ -194,17 +194,17 @@ impl Health {
     }
 
     /// Notes why the pipeline has to end, for a process that goes on without it.
-    pub(crate) fn note_fatal(&self, detail: String) {
+    pub fn note_fatal(&self, detail: String) {
         *self.shared.fatal.lock() = Some(detail);
     }
 
     /// See [`note_fatal`](Self::note_fatal).
-    pub(crate) fn fatal(&self) -> Option<String> {
+    pub fn fatal(&self) -> Option<String> {
         self.shared.fatal.lock().clone()
     }
 
     /// Replaces all reasons by [`NotReady::Stopped`]. The log has the error already.
-    pub(crate) fn stopped(&self, detail: String) {
+    pub fn stopped(&self, detail: String) {
         self.end_liveness();
         self.continue_earlier_stop();
         self.not_ready_as_warned(NotReady::Stopped, detail);
@@ -216,7 +216,7 @@ impl Health {
 
     /// Forgets the state of a pipeline that has ended, for a partition that goes on. The history
     /// stays, and so does news of lost messages. `reason` is the only one afterwards.
-    pub(crate) fn reset(&self, reason: Option<NotReady>) {
+    pub fn reset(&self, reason: Option<NotReady>) {
         let since = SystemClock.now();
         let detail = Detail::default();
         *self.lock_reasons() = reason
@@ -232,7 +232,7 @@ impl Health {
 
     /// Prepares for the pipeline that a reload starts in place of an ended one. The history stays,
     /// and so do the warnings about events and about the reload.
-    pub(crate) fn restart(&self) {
+    pub fn restart(&self) {
         self.reset(Some(NotReady::Starting));
         *self.shared.earlier_stop.lock() = None;
         self.shared.has_ended.store(false, Ordering::Relaxed);
@@ -248,7 +248,7 @@ impl Health {
     }
 
     /// Why the pipeline is not ready, on one line. `None` if it is ready.
-    pub(crate) fn why_not_ready(&self) -> Option<String> {
+    pub fn why_not_ready(&self) -> Option<String> {
         let mut reasons = self.reasons();
         if reasons.len() > 1 {
             reasons.retain(|(reason, _)| *reason != NotReady::Starting);
@@ -264,54 +264,54 @@ impl Health {
     }
 
     /// Whether the pipeline is quiet. Each reason for not being ready wakes it.
-    pub(crate) fn activity(&self) -> &Activity {
+    pub fn activity(&self) -> &Activity {
         &self.shared.activity
     }
 
-    pub(crate) fn has_reason(&self, reason: NotReady) -> bool {
+    pub fn has_reason(&self, reason: NotReady) -> bool {
         self.lock_reasons().contains_key(&reason)
     }
 
     /// What the remedies of this pipeline depend on. The lock is not reentrant.
-    pub(crate) fn remedies(&self) -> MutexGuard<'_, RemedyContext> {
+    pub fn remedies(&self) -> MutexGuard<'_, RemedyContext> {
         self.shared.remedy_context.lock()
     }
 
-    pub(crate) fn is_watcher(&self) -> bool {
+    pub fn is_watcher(&self) -> bool {
         self.remedies().is_watcher
     }
 
-    pub(crate) fn set_assignment(&self, assignment: Assignment) {
+    pub fn set_assignment(&self, assignment: Assignment) {
         *self.shared.assignment.lock() = Some(assignment);
     }
 
     /// `None` if this is not the health of a partition.
-    pub(crate) fn assignment(&self) -> Option<Assignment> {
+    pub fn assignment(&self) -> Option<Assignment> {
         *self.shared.assignment.lock()
     }
 
     /// Returns the earlier lines.
-    pub(crate) fn replace_missing_columns(&self, lines: Vec<String>) -> Vec<String> {
+    pub fn replace_missing_columns(&self, lines: Vec<String>) -> Vec<String> {
         std::mem::replace(&mut self.shared.missing_columns.lock(), lines)
     }
 
     /// The lines of `columns` for the fields that nothing stores.
-    pub(crate) fn missing_columns(&self) -> Vec<String> {
+    pub fn missing_columns(&self) -> Vec<String> {
         self.shared.missing_columns.lock().clone()
     }
 
     /// Returns the earlier lines.
-    pub(crate) fn replace_fields_in_payload(&self, lines: Vec<String>) -> Vec<String> {
+    pub fn replace_fields_in_payload(&self, lines: Vec<String>) -> Vec<String> {
         std::mem::replace(&mut self.shared.fields_in_payload.lock(), lines)
     }
 
     /// The lines of `columns` for the fields that are stored only within the whole payload.
-    pub(crate) fn fields_in_payload(&self) -> Vec<String> {
+    pub fn fields_in_payload(&self) -> Vec<String> {
         self.shared.fields_in_payload.lock().clone()
     }
 
     /// Notes that the loop has ended, so that it does not count as standing still.
-    pub(crate) fn end_liveness(&self) {
+    pub fn end_liveness(&self) {
         self.shared.has_ended.store(true, Ordering::Relaxed);
     }
 
@@ -353,7 +353,7 @@ impl Health {
     }
 
     /// The reasons and then the warnings, each with its remedy and its beginning.
-    pub(crate) fn findings(&self) -> Vec<(Finding, Timestamp)> {
+    pub fn findings(&self) -> Vec<(Finding, Timestamp)> {
         let reasons = self.active_reasons().into_iter();
         let warnings = self.warnings().into_iter();
         let remedies = self.remedies();
@@ -380,7 +380,7 @@ impl Health {
     }
 
     /// Since when the daemon is ready, or not ready.
-    pub(crate) fn since(&self) -> Timestamp {
+    pub fn since(&self) -> Timestamp {
         let stands_still = self
             .stands_still_since()
             .filter(|_| self.lock_reasons().is_empty());
@@ -388,7 +388,7 @@ impl Health {
     }
 
     /// What changed and when, the oldest first.
-    pub(crate) fn changes(&self) -> Vec<(Timestamp, String)> {
+    pub fn changes(&self) -> Vec<(Timestamp, String)> {
         self.shared.changes.lock().iter().cloned().collect()
     }
 
@@ -412,7 +412,7 @@ impl Health {
     }
 
     /// The warnings that stand.
-    pub(crate) fn warnings(&self) -> BTreeMap<Warning, ActiveCondition> {
+    pub fn warnings(&self) -> BTreeMap<Warning, ActiveCondition> {
         let is_disconnected = self.lock_reasons().contains_key(&NotReady::Disconnected);
         let mut warnings = self.shared.warnings.lock();
         warnings.retain(|_, (_, until)| *until > Instant::now());

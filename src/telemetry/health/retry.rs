@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use jetsink_diagnostics::NotReady;
+
 use super::{ActiveCondition, Health};
-use crate::diagnostics::NotReady;
 
 /// The reasons for which a try waits instead of ending.
 const LASTING: [NotReady; 6] = [
@@ -18,7 +19,7 @@ const LASTING: [NotReady; 6] = [
 
 impl Health {
     /// The health for the next try of this stopped pipeline.
-    pub(crate) fn for_retry(&self) -> Self {
+    pub fn for_retry(&self) -> Self {
         let retry = Self::starting(self.active_reasons().remove(&NotReady::Stopped));
         *retry.shared.since.lock() = self.since();
         retry

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::base::clock::Timestamp;
-use crate::diagnostics::{Code, Finding, Lifetime, NotReady};
-use crate::telemetry::Health;
+use jetsink_base::clock::Timestamp;
+use jetsink_diagnostics::{Code, Finding, Lifetime, NotReady};
+
+use crate::Health;
 
 /// A condition is shown once it is this old. By then its cause is in the log, if it gets there.
 const MIN_AGE: Duration = Duration::from_millis(200);
@@ -77,8 +78,9 @@ impl ShownConditions {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_diagnostics::Warning;
+
     use super::*;
-    use crate::diagnostics::Warning;
 
     #[test]
     fn an_outage_between_two_updates_has_an_end() {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::telemetry::MessageTotals;
+use crate::MessageTotals;
 
 /// The rate is the mean over this time.
 const RATE_WINDOW: Duration = Duration::from_secs(3);

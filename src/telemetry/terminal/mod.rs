@@ -16,6 +16,8 @@ use std::collections::BTreeMap;
 use std::io::Stderr;
 use std::sync::Arc;
 
+use jetsink_base::clock::{Clock as _, SystemClock};
+use jetsink_diagnostics::NotReady;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::{Event, Subscriber};
@@ -27,15 +29,13 @@ use self::notice::Notice;
 use self::screen::Screen;
 use super::log_writer::LogWriter;
 use super::{Health, MessageTotals, Metrics};
-use crate::base::clock::{Clock as _, SystemClock};
-use crate::diagnostics::NotReady;
 
 /// The only pipeline of a process has no name.
 type PipelineName = Option<Arc<str>>;
 
 /// Shows the pipelines of a process on standard error. Clones share their state.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct TerminalView {
+pub struct TerminalView {
     pipelines: Arc<Mutex<ShownPipelines>>,
     // Any thread that logs takes these two locks, so `Health` must not be read while one is held.
     screen: Arc<Mutex<Screen>>,
@@ -59,7 +59,7 @@ struct ShownPipeline {
 
 impl TerminalView {
     /// A view that adds this line to its first warning or error.
-    pub(crate) fn with_hint(hint: &'static str) -> Self {
+    pub fn with_hint(hint: &'static str) -> Self {
         let view = Self::default();
         view.screen.lock().hint = Some(hint);
         view
@@ -70,7 +70,7 @@ impl TerminalView {
     }
 
     /// Adds a pipeline, in place of an earlier one of this name.
-    pub(crate) fn add(&self, name: Option<&str>, metrics: &Arc<Metrics>, health: &Health) {
+    pub fn add(&self, name: Option<&str>, metrics: &Arc<Metrics>, health: &Health) {
         let pipeline = ShownPipeline {
             metrics: Arc::clone(metrics),
             health: health.clone(),
@@ -84,7 +84,7 @@ impl TerminalView {
     }
 
     /// The totals of all pipelines.
-    pub(crate) fn totals(&self) -> MessageTotals {
+    pub fn totals(&self) -> MessageTotals {
         let pipelines = self.pipelines.lock();
         let running = pipelines.by_name.values();
         running
@@ -94,7 +94,7 @@ impl TerminalView {
     }
 
     /// Prints the conditions that have begun or ended since the last call.
-    pub(crate) fn print_changes(&self) {
+    pub fn print_changes(&self) {
         let now = SystemClock.now();
         for (name, pipeline) in &mut self.pipelines.lock().by_name {
             let announced = self.announced.lock().remove(name).unwrap_or_default();
@@ -105,7 +105,7 @@ impl TerminalView {
     }
 
     /// Draws the count. A backfill passes what is `left` of its range, in place of the backlog.
-    pub(crate) fn draw_count(&self, left: Option<u64>) {
+    pub fn draw_count(&self, left: Option<u64>) {
         let totals = self.totals();
         let mut pipelines = self.pipelines.lock();
         // Until a pipeline starts, `--dlq-init` can print lines of its own.
@@ -124,12 +124,12 @@ impl TerminalView {
     }
 
     /// Makes room for the summary.
-    pub(crate) fn erase_count(&self) {
+    pub fn erase_count(&self) {
         self.screen.lock().draw_count("");
     }
 
     /// Whether a recent line has said this.
-    pub(crate) fn has_said(&self, pipeline: Option<&str>, text: &str) -> bool {
+    pub fn has_said(&self, pipeline: Option<&str>, text: &str) -> bool {
         self.screen.lock().has_said(pipeline, text)
     }
 }

@@ -5,22 +5,21 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::pipeline_name;
+use jetsink_diagnostics::Code;
 use tokio::time::Instant;
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level};
 
-use crate::base::pipeline_name;
-use crate::diagnostics::Code;
-
 /// The modules whose information a person waits for: why a message is rejected, why a backfill
 /// waits, and what SIGHUP has changed.
 const NOTABLE_TARGETS: [&str; 3] = [
-    "jetsink::runner::dead_letters::notices",
-    "jetsink::runner::backfill",
-    "jetsink::daemon::reload",
+    "jetsink_runner::dead_letters::notices",
+    "jetsink_runner::backfill",
+    "jetsink_daemon::reload",
 ];
 /// This module logs the reasons for not being ready, which `conditions.rs` shows in words.
-const READINESS_TARGET: &str = "jetsink::telemetry::health";
+const READINESS_TARGET: &str = "jetsink_telemetry::health";
 /// A warning is new again when it has not come for this long.
 const REPEAT_WINDOW: Duration = Duration::from_secs(60);
 const MAX_RECENT: usize = 1000;

@@ -4,16 +4,16 @@
 use std::io::{Stderr, stderr};
 use std::sync::Arc;
 
+use jetsink_base::clock::{Clock as _, SystemClock};
+use jetsink_base::terminal::{Colours, Tone, USUAL_COLUMNS};
+use jetsink_base::text::{counted, on_one_line};
 use rustix::process::getpgrp;
 use rustix::termios::{tcgetpgrp, tcgetwinsize};
 use tokio::time::Instant;
 
 use super::conditions::ConditionChange;
 use super::notice::{Notice, NoticeKind, RecentNotices};
-use crate::base::clock::{Clock as _, SystemClock};
-use crate::base::terminal::{Colours, Tone, USUAL_COLUMNS};
-use crate::base::text::{counted, on_one_line};
-use crate::telemetry::log_writer::{ERASE_LINE, LogWriter};
+use crate::log_writer::{ERASE_LINE, LogWriter};
 
 #[derive(Debug, Default)]
 pub(super) struct Screen {

@@ -4,10 +4,9 @@
 use async_nats::{Client, HeaderMap, Message};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
+use jetsink_harness::Stored;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
-
-use crate::support::Stored;
 
 /// A redrive has at most this many messages in flight.
 const IN_FLIGHT: usize = 256;

@@ -2,11 +2,11 @@
 //! loops that make the same requests at a second server.
 
 use futures_util::StreamExt as _;
+use jetsink_harness::{DEADLINE, Daemon, Rig, Settings, jetsink};
 use serde_json::Value;
 use tokio::time::{Instant, timeout};
 
 use crate::shared::per_second;
-use crate::support::{DEADLINE, Daemon, Rig, Settings, jetsink};
 use crate::{Figure, backlog, bare};
 
 pub(crate) async fn measure(messages: u64) -> [Figure; 2] {

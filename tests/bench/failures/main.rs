@@ -9,11 +9,7 @@
     clippy::panic,
     reason = "a measurement that cannot go on ends"
 )]
-#![expect(
-    clippy::print_stdout,
-    clippy::print_stderr,
-    reason = "the figures are the output"
-)]
+#![expect(clippy::print_stdout, reason = "the figures are the output")]
 #![expect(
     clippy::indexing_slicing,
     reason = "responses of the server are read by field name"
@@ -22,18 +18,13 @@
 mod bare;
 mod letters;
 mod refusals;
-#[path = "../../support/servers/mod.rs"]
-#[expect(dead_code, unused_imports, reason = "other targets use more")]
-mod servers;
 #[path = "../shared/mod.rs"]
 #[allow(dead_code, unused_imports, reason = "the other benches measure more")]
 mod shared;
-#[path = "../../support/mod.rs"]
-#[expect(dead_code, unused_imports, reason = "other targets use more")]
-mod support;
+
+use jetsink_harness::{Rig, RigPlan, ServerKind};
 
 use shared::{median, payload, publish};
-use support::{Rig, RigPlan, ServerKind};
 
 /// The result of one workload in one round.
 struct Figure {

@@ -1,8 +1,9 @@
 //! PostgreSQL refuses a share of the rows. The baseline is the same table without a refusal.
 
-use crate::servers::Postgres;
+use jetsink_harness::servers::Postgres;
+use jetsink_harness::{Daemon, Settings};
+
 use crate::shared::{Watch, per_second};
-use crate::support::{Daemon, Settings};
 use crate::{Figure, backlog};
 
 const CHECK: &str = "ALTER TABLE orders ADD CHECK (id % DISTANCE <> DISTANCE - 1)";

@@ -1,16 +1,15 @@
 //! The cases that are measured: gates and the messages that they judge.
 
-use jetsink::base::secret::{Secret, SecretSource};
-use jetsink::base::subject::SubjectPattern;
-use jetsink::delivery::Gate as _;
-use jetsink::message::envelope::{Envelope, Headers};
-use jetsink::stages::authenticity::{
+use jetsink_base::secret::{Secret, SecretSource};
+use jetsink_base::subject::SubjectPattern;
+use jetsink_delivery::Gate as _;
+use jetsink_message::envelope::{Envelope, Headers, builder};
+use jetsink_stages::authenticity::{
     Algorithm, Authenticity, AuthenticityHeaders, AuthenticityRule, AuthenticitySettings,
     KeySettings, SignatureRule, SignedField, SigningInput, SigningKey,
 };
-use jetsink::stages::policy::{Policy, PolicyRule, PolicySettings};
-use jetsink::stages::{Gate, GateSettings};
-use jetsink::testing::builders;
+use jetsink_stages::policy::{Policy, PolicyRule, PolicySettings};
+use jetsink_stages::{Gate, GateSettings};
 
 /// How many different messages the gate judges in turn. The data of only one message would stay in the processor's cache.
 const MESSAGES: u64 = 1_000;
@@ -45,13 +44,19 @@ pub(crate) fn all() -> Vec<Case> {
         Case {
             name: "size+policy",
             target: Some(2_000_000),
-            gate: open(GateSettings::default().with_policy(policy(true))),
+            gate: open(GateSettings {
+                policy: policy(true),
+                ..GateSettings::default()
+            }),
             envelopes: with_headers(),
         },
         Case {
             name: "no-headers",
             target: Some(2_000_000),
-            gate: open(GateSettings::default().with_policy(policy(false))),
+            gate: open(GateSettings {
+                policy: policy(false),
+                ..GateSettings::default()
+            }),
             envelopes: bare,
         },
     ]
@@ -86,9 +91,11 @@ fn signed(name: &'static str, target: u64, algorithm: Algorithm) -> Case {
         rules: vec![rule],
         allow_unmatched: false,
     };
-    let settings = GateSettings::default()
-        .with_authenticity(Authenticity::Required(authenticity))
-        .with_policy(policy(true));
+    let settings = GateSettings {
+        authenticity: Authenticity::Required(authenticity),
+        policy: policy(true),
+        ..GateSettings::default()
+    };
     let reader = open(GateSettings::default());
     let envelopes = (1..=MESSAGES)
         .map(|number| sign(&key, &reader, message(number, true)))
@@ -132,7 +139,7 @@ fn policy(asks_for_metadata: bool) -> Policy {
 }
 
 fn message(number: u64, has_headers: bool) -> Envelope {
-    let mut envelope = builders::envelope(number).build();
+    let mut envelope = builder::envelope(number).build();
     envelope.subject = format!("orders.region-{}.created", number % 7);
     let body = format!("{{\"order\":{number},\"text\":\"");
     envelope.payload = format!("{body:x<width$}\"}}", width = PAYLOAD_BYTES - 2).into();

@@ -20,10 +20,11 @@ use std::hint::black_box;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use cases::Case;
-use jetsink::delivery::{Gate as _, Verdict};
+use jetsink_delivery::{Gate as _, Verdict};
 use rustix::time::{ClockId, clock_gettime};
 use tokio::time::Instant;
+
+use cases::Case;
 
 /// The options of the command line.
 struct Options {

@@ -4,33 +4,25 @@
 
 #![expect(
     clippy::unwrap_used,
-    clippy::expect_used,
     clippy::panic,
     reason = "a measurement that cannot go on ends"
 )]
-#![expect(
-    clippy::print_stdout,
-    clippy::print_stderr,
-    reason = "the figures are the output"
-)]
+#![expect(clippy::print_stdout, reason = "the figures are the output")]
 #![expect(clippy::indexing_slicing, reason = "the bench knows the responses")]
 
 #[path = "../shared/mod.rs"]
 #[expect(dead_code, unused_imports, reason = "the other benches measure more")]
 mod shared;
-#[path = "../../support/mod.rs"]
-#[expect(dead_code, unused_imports, reason = "other targets use more")]
-mod support;
 
 use std::path::Path;
 use std::time::Duration;
 
 use async_nats::ConnectOptions;
+use jetsink_harness::{Client, Daemon, Endpoint, Jetsink, Server, ServerPlan};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use crate::shared::{peak_rss_kib, per_second};
-use crate::support::{Client, Daemon, Endpoint, Jetsink, Server, ServerPlan};
 
 struct Options {
     pipelines: u64,

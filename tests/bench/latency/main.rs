@@ -10,24 +10,16 @@
 
 #![expect(
     clippy::unwrap_used,
-    clippy::expect_used,
     clippy::panic,
     reason = "a measurement that cannot go on ends"
 )]
-#![expect(
-    clippy::print_stdout,
-    clippy::print_stderr,
-    reason = "the figures are the output"
-)]
+#![expect(clippy::print_stdout, reason = "the figures are the output")]
 #![expect(clippy::indexing_slicing, reason = "the bench knows the lengths")]
 
 mod bare;
 #[path = "../shared/mod.rs"]
 #[expect(dead_code, unused_imports, reason = "the other benches measure more")]
 mod shared;
-#[path = "../../support/mod.rs"]
-#[expect(dead_code, unused_imports, reason = "other targets use more")]
-mod support;
 
 use std::io::Write as _;
 use std::path::Path;
@@ -35,13 +27,13 @@ use std::time::Duration;
 
 use async_nats::{ConnectOptions, Subscriber};
 use futures_util::StreamExt as _;
+use jetsink_harness::daemon::processor_time;
+use jetsink_harness::{Client, Daemon, Server, ServerPlan, Settings, eventually_promptly};
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use crate::shared::payload;
-use crate::support::daemon::processor_time;
-use crate::support::{Client, Daemon, Server, ServerPlan, Settings, eventually_promptly};
 
 /// Messages a second.
 const RATES: [u64; 4] = [0, 100, 1_000, 10_000];

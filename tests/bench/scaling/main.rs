@@ -41,9 +41,6 @@ mod report;
 #[path = "../shared/mod.rs"]
 #[allow(dead_code, unused_imports, reason = "the other benches measure more")]
 mod shared;
-#[path = "../../support/mod.rs"]
-#[expect(dead_code, unused_imports, reason = "other targets use more")]
-mod support;
 mod track;
 
 use report::Report;

@@ -5,14 +5,14 @@ use std::path::Path;
 use std::time::Duration;
 
 use async_nats::ConnectOptions;
+use jetsink_harness::daemon::processor_time;
+use jetsink_harness::{Client, Daemon, Server, ServerKind, ServerPlan, Settings};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::cases::{Case, Split};
 use crate::line::Line;
 use crate::shared::{StreamSnapshot, Watch, payload, per_second, publish};
-use crate::support::daemon::processor_time;
-use crate::support::{Client, Daemon, Server, ServerKind, ServerPlan, Settings};
 
 /// About how many subjects each stream has.
 const CUSTOMERS: u64 = 1_000;

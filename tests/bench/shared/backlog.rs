@@ -2,8 +2,7 @@
 
 use async_nats::HeaderMap;
 use futures_util::future::join_all;
-
-use crate::support::Client;
+use jetsink_harness::Client;
 
 const PAYLOAD_BYTES: usize = 512;
 /// How many messages are published between two confirmations: far fewer than the server queues.

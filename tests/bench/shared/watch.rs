@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
+use jetsink_harness::Client;
 use serde_json::Value;
 use tokio::time::{Instant, Interval, interval};
-
-use crate::support::Client;
 
 pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(10);
 /// A run that takes longer has failed.

@@ -3,15 +3,15 @@
 
 use std::time::Duration;
 
+use jetsink_harness::servers::{Mysql, Postgres};
+use jetsink_harness::{Endpoint, Jetsink, RigPlan, ServerKind};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
-use crate::servers::{Mysql, Postgres};
 use crate::shared::{payload, per_second, publish};
-use crate::support::{Endpoint, Jetsink, RigPlan, ServerKind};
 use crate::{Options, Rates};
 
 const ONE_WAY_DELAY: Duration = Duration::from_millis(15);

@@ -3,10 +3,10 @@
 use std::fmt::Write as _;
 
 use futures_util::{StreamExt as _, stream};
-use jetsink::message::envelope::Envelope;
+use jetsink_harness::servers::SearchServer;
+use jetsink_message::envelope::Envelope;
 use tokio::time::Instant;
 
-use crate::servers::SearchServer;
 use crate::shared::{peak_rss_kib, per_second};
 use crate::{IN_FLIGHT, Options, Rates, http, message_of, open, write};
 

@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use async_nats::ConnectOptions;
 use futures_util::StreamExt as _;
+use jetsink_harness::{Client, Jetsink, Server, ServerPlan};
 use serde_json::json;
 use tokio::time::{Instant, interval, timeout};
 
 use crate::shared::{payload, per_second, publish};
-use crate::support::{Client, Jetsink, Server, ServerPlan};
 use crate::{Options, Rates, TIMEOUT};
 
 const PULL_MESSAGES: u64 = 2000;

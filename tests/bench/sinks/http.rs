@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use bytes::Bytes;
+use jetsink_harness::Endpoint;
 use tokio::time::Instant;
 
 use crate::shared::per_second;
-use crate::support::Endpoint;
 use crate::{Options, Rates, message_of, open, write};
 
 pub(crate) async fn compare(options: &Options) {

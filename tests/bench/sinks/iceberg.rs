@@ -1,6 +1,7 @@
 //! The iceberg sink, and the object_store sink with the same columns as Parquet, in the same bucket.
 
-use crate::servers::Bucket;
+use jetsink_harness::servers::Bucket;
+
 use crate::shared::median;
 use crate::{Options, open, write};
 

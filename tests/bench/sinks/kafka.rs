@@ -5,15 +5,15 @@ use std::fmt::Write as _;
 use std::sync::mpsc;
 use std::time::Duration;
 
-use jetsink::message::envelope::Envelope;
-use rdkafka::ClientContext;
-use rdkafka::message::{Header, OwnedHeaders};
-use rdkafka::producer::{
+use jetsink_harness::servers::rdkafka::ClientContext;
+use jetsink_harness::servers::rdkafka::message::{Header, OwnedHeaders};
+use jetsink_harness::servers::rdkafka::producer::{
     BaseRecord, DeliveryResult, Producer as _, ProducerContext, ThreadedProducer,
 };
+use jetsink_harness::servers::{Kafka, KafkaClient};
+use jetsink_message::envelope::Envelope;
 use tokio::time::Instant;
 
-use crate::servers::{Kafka, KafkaClient};
 use crate::shared::{peak_rss_kib, per_second};
 use crate::{Options, Rates, TIMEOUT, message_of, open, write_messages};
 

@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
-use crate::servers::{Mysql, Postgres};
+use jetsink_harness::servers::{Mysql, Postgres};
+use jetsink_harness::{Daemon, Proxy, Rig, RigPlan, ServerKind, Settings, jetsink};
+
 use crate::shared::{Watch, median, payload, per_second, publish};
-use crate::support::{Daemon, Proxy, Rig, RigPlan, ServerKind, Settings, jetsink};
 use crate::{Options, Rates};
 
 const EARLIER_MESSAGES: u64 = 1_000_000;

@@ -9,11 +9,7 @@
     clippy::panic,
     reason = "a measurement that cannot go on ends"
 )]
-#![expect(
-    clippy::print_stdout,
-    clippy::print_stderr,
-    reason = "the figures are the output"
-)]
+#![expect(clippy::print_stdout, reason = "the figures are the output")]
 #![expect(
     clippy::indexing_slicing,
     reason = "answers of the server are read by field name"
@@ -35,28 +31,24 @@ mod payload_column;
 mod postgres;
 mod postgres_typed;
 mod restore;
-#[path = "../../support/servers/mod.rs"]
-#[expect(dead_code, unused_imports, reason = "other targets use more")]
-mod servers;
 #[path = "../shared/mod.rs"]
 #[allow(dead_code, reason = "the other benches measure more")]
 #[expect(unused_imports, reason = "the other benches measure more")]
 mod shared;
 mod sqlite;
-#[path = "../../support/mod.rs"]
-#[expect(dead_code, unused_imports, reason = "other targets use more")]
-mod support;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
-use jetsink::config::{Environment, load};
-use jetsink::delivery::{BatchOrder, Order, Sink, Turn, TurnQueue, write as deliver};
-use jetsink::message::envelope::{Envelope, SourceNames};
-use jetsink::testing::conformance::{DEADLINE, admit, message};
-use shared::{median, per_second};
+use jetsink_config::{Environment, load};
+use jetsink_conformance::{DEADLINE, admit};
+use jetsink_delivery::{BatchOrder, Order, Sink, Turn, TurnQueue, write as deliver};
+use jetsink_message::envelope::{Envelope, SourceNames};
+use jetsink_sinks_kit::conformance::message;
 use tokio::time::Instant;
+
+use shared::{median, per_second};
 
 /// The options of the command line.
 #[derive(Debug)]
@@ -187,11 +179,11 @@ async fn open(sink: &str) -> (Arc<dyn Sink>, Batches) {
     std::fs::write(&path, format!("{source}{sink}")).unwrap();
     let settings = load(&path, &Environment::default()).unwrap().settings;
     let batches = Batches {
-        size: settings.delivery().batch_size,
-        order: settings.delivery().order,
+        size: settings.delivery.batch_size,
+        order: settings.delivery.order,
     };
     let sink = settings
-        .into_sink()
+        .sink
         .chosen()
         .open(&SourceNames::shared("ORDERS", "sink"))
         .await

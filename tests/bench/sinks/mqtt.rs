@@ -3,11 +3,11 @@
 
 use std::ops::Range;
 
+use jetsink_harness::servers::Mosquitto;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
-use crate::servers::Mosquitto;
 use crate::shared::per_second;
 use crate::{Options, Rates, TIMEOUT, open, write};
 

@@ -3,11 +3,11 @@
 
 use std::ops::Range;
 
+use jetsink_harness::servers::Mysql;
 use mysql_async::prelude::Queryable as _;
 use mysql_async::{Conn, OptsBuilder};
 use tokio::time::Instant;
 
-use crate::servers::Mysql;
 use crate::shared::{peak_rss_kib, per_second};
 use crate::{Options, Rates, message_of, open, write};
 

@@ -1,13 +1,12 @@
 //! The nats sink, and async-nats with 500 unconfirmed publishes.
 
-use async_nats::HeaderMap;
-use async_nats::jetstream;
+use async_nats::{HeaderMap, jetstream};
 use futures_util::{StreamExt as _, stream};
+use jetsink_harness::{Client, Server, ServerPlan};
 use serde_json::json;
 use tokio::time::{Instant, timeout};
 
 use crate::shared::per_second;
-use crate::support::{Client, Server, ServerPlan};
 use crate::{Options, Rates, TIMEOUT, open, write};
 
 const WINDOW: usize = 500;

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
-use jetsink::message::envelope::Envelope;
+use jetsink_harness::servers::Bucket;
+use jetsink_message::envelope::Envelope;
 use object_store::ObjectStoreExt as _;
 use object_store::aws::{AmazonS3, AmazonS3Builder};
 use object_store::client::{ClientOptions, HttpClient, HttpConnector};
@@ -19,10 +20,8 @@ use serde_json::value::RawValue;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 
-use crate::http;
-use crate::servers::Bucket;
 use crate::shared::per_second;
-use crate::{IN_FLIGHT, Options, Rates, message_of, open, write};
+use crate::{IN_FLIGHT, Options, Rates, http, message_of, open, write};
 
 pub(crate) async fn compare(options: &Options) {
     let bucket = Bucket::start().await;

@@ -1,8 +1,9 @@
 //! The cost of a column for the whole payload, beside ten typed columns in PostgreSQL.
 
-use crate::servers::Postgres;
+use jetsink_harness::servers::Postgres;
+use jetsink_harness::{Daemon, RigPlan, ServerKind, Settings};
+
 use crate::shared::{Watch, per_second, publish, typed};
-use crate::support::{Daemon, RigPlan, ServerKind, Settings};
 use crate::{Options, Rates};
 
 const PAYLOAD_LINE: &str = r#"payload = { from = "payload", type = "json" }"#;

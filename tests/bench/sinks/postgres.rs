@@ -6,12 +6,12 @@ use std::pin::pin;
 
 use bytes::Bytes;
 use futures_util::SinkExt as _;
+use jetsink_harness::daemon::processor_time;
+use jetsink_harness::servers::Postgres;
+use jetsink_harness::servers::postgres::connect;
 use tokio_postgres::Client;
 
-use crate::servers::Postgres;
-use crate::servers::postgres::connect;
 use crate::shared::per_second;
-use crate::support::daemon::processor_time;
 use crate::{Options, Rates, message_of, open, write};
 
 pub(crate) async fn compare(options: &Options) {

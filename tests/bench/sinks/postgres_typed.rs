@@ -6,18 +6,18 @@ use std::pin::pin;
 
 use bytes::Bytes;
 use futures_util::SinkExt as _;
-use jetsink::base::clock::Timestamp;
-use jetsink::message::envelope::Envelope;
-use jetsink::testing::conformance::message;
+use jetsink_base::clock::Timestamp;
+use jetsink_harness::daemon::processor_time;
+use jetsink_harness::servers::Postgres;
+use jetsink_harness::servers::postgres::connect;
+use jetsink_message::envelope::Envelope;
+use jetsink_sinks_kit::conformance::message;
 use tokio::time::Instant;
 use tokio_postgres::Client;
 
 use crate::postgres::process_of;
-use crate::servers::Postgres;
-use crate::servers::postgres::connect;
 use crate::shared::per_second;
 use crate::shared::typed::{self, ADDRESS, SESSION};
-use crate::support::daemon::processor_time;
 use crate::{Options, Rates, open, write_messages};
 
 pub(crate) async fn compare(options: &Options) {

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use async_nats::{ConnectOptions, HeaderMap, jetstream};
 use futures_util::{StreamExt as _, stream};
+use jetsink_harness::servers::Bucket;
+use jetsink_harness::{Client, Jetsink, Server, ServerPlan};
 use serde_json::{Value, json};
 use tokio::time::{Instant, interval};
 
-use crate::servers::Bucket;
 use crate::shared::per_second;
-use crate::support::{Client, Jetsink, Server, ServerPlan};
 use crate::{Options, Rates, TIMEOUT, message_of, open, write};
 
 const WINDOW: usize = 500;

@@ -35,9 +35,6 @@ mod run;
 #[path = "../shared/mod.rs"]
 #[allow(dead_code, unused_imports, reason = "the other benches measure more")]
 mod shared;
-#[path = "../../support/mod.rs"]
-#[expect(dead_code, unused_imports, reason = "other targets use more")]
-mod support;
 
 use run::Storm;
 use shared::median;

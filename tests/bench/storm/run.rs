@@ -5,13 +5,13 @@ use std::path::PathBuf;
 use async_nats::ConnectOptions;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use jetsink_harness::{Client, Daemon, Server, ServerKind, ServerPlan, Settings};
 use serde_json::{Map, Value, json};
 use tempfile::TempDir;
 use tokio::time::{Instant, interval};
 
 use crate::bare;
 use crate::shared::{Bare, DEADLINE, LOOK_EVERY, StreamSnapshot, Watch, per_second, publish};
-use crate::support::{Client, Daemon, Server, ServerKind, ServerPlan, Settings};
 
 const PAYLOAD_BYTES: usize = 512;
 /// Unacknowledged messages that the durable allows: more than the daemon has in memory.

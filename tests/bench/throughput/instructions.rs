@@ -4,11 +4,12 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
+use jetsink_harness::Settings;
+use jetsink_harness::servers::Postgres;
+
 use crate::contestant::Contestant;
 use crate::run::Track;
-use crate::servers::Postgres;
 use crate::shared::typed;
-use crate::support::Settings;
 
 /// The run on so many messages is subtracted, and with it the start and the stop.
 const FEW: u64 = 10_000;

@@ -31,16 +31,10 @@ mod instructions;
 mod nats_bench;
 mod report;
 mod run;
-#[path = "../../support/servers/mod.rs"]
-#[expect(dead_code, unused_imports, reason = "other targets use more")]
-mod servers;
 #[path = "../shared/mod.rs"]
 #[expect(unused_imports, reason = "the other benches measure more")]
 mod shared;
 mod signatures;
-#[path = "../../support/mod.rs"]
-#[expect(dead_code, unused_imports, reason = "other targets use more")]
-mod support;
 mod transforms;
 
 use contestant::Contestant;

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use crate::support::clean_command;
+use jetsink_harness::clean_command;
 
 /// Not `nats-bench`: the tool creates a durable of that name itself, with other settings.
 pub(crate) const DURABLE: &str = "nats-cli";

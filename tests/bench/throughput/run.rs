@@ -5,21 +5,18 @@ use std::path::Path;
 use std::process::Command;
 
 use async_nats::ConnectOptions;
-use jetsink::stages::authenticity::Algorithm;
+use jetsink_harness::daemon::processor_time;
+use jetsink_harness::{Client, Daemon, Server, ServerKind, ServerPlan, Settings};
+use jetsink_stages::authenticity::Algorithm;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::bare;
 use crate::contestant::Contestant;
-use crate::instructions;
-use crate::nats_bench;
 use crate::shared::{
     Bare, Watch, payload, peak_rss_kib, per_second, publish, publish_with_headers, typed,
 };
-use crate::signatures;
-use crate::support::daemon::processor_time;
-use crate::support::{Client, Daemon, Server, ServerKind, ServerPlan, Settings};
 use crate::transforms::{self, ProtobufOrders};
+use crate::{bare, instructions, nats_bench, signatures};
 
 /// Unacknowledged messages that the durable allows: more than any contestant has in memory.
 const MAX_ACK_PENDING: u64 = 10_000;

@@ -7,9 +7,9 @@ use async_nats::HeaderMap;
 use async_nats::jetstream::Message;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use jetsink::base::secret::Secret;
-use jetsink::message::envelope::Metadata;
-use jetsink::stages::authenticity::{
+use jetsink_base::secret::Secret;
+use jetsink_message::envelope::Metadata;
+use jetsink_stages::authenticity::{
     Algorithm, AuthenticityHeaders, SignedField, SigningInput, SigningKey, signed_bytes,
 };
 

@@ -4,10 +4,11 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_disposition::Fault;
+use jetsink_message::envelope::Envelope;
+
 use super::{ScriptedSink, Warehouse};
-use crate::disposition::Fault;
-use crate::message::envelope::Envelope;
-use crate::testing::Step;
+use crate::Step;
 
 /// How one destination responds to every request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

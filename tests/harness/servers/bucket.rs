@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use tokio::net::TcpStream;
 
 use super::seaweedfs::SeaweedFs;
-use crate::support::{Proxy, Settings, clean_command, eventually, free_port, output_of, tool};
+use crate::{Proxy, Settings, clean_command, eventually, free_port, output_of, tool};
 
 #[derive(Debug)]
 enum S3Server {
@@ -22,19 +22,19 @@ enum S3Server {
 
 /// The server, on a loopback port that it keeps over restarts, behind a proxy.
 #[derive(Debug)]
-pub(crate) struct Bucket {
+pub struct Bucket {
     server: S3Server,
     directory: TempDir,
     port: u16,
     secret: String,
     child: Option<Child>,
     /// Between the daemons and the server.
-    pub(crate) proxy: Proxy,
+    pub proxy: Proxy,
 }
 
 impl Bucket {
     /// Starts the server with the bucket `events`.
-    pub(crate) async fn start() -> Self {
+    pub async fn start() -> Self {
         let (directory, secret) = (tempfile::tempdir().unwrap(), "secret-of-jetsink".to_owned());
         let port = free_port();
         let server = match std::env::var("JETSINK_S3").as_deref() {
@@ -57,13 +57,13 @@ impl Bucket {
     }
 
     /// Sets the bucket policy: the access key `guest` may do only these actions.
-    pub(crate) async fn allow_guest(&self, actions: &[&str]) {
+    pub async fn allow_guest(&self, actions: &[&str]) {
         let policy = json!({ "Statement": [{ "Effect": "Allow", "Principal": "guest", "Action": actions,
                                              "Resource": ["arn:aws:s3:::events", "arn:aws:s3:::events/*"] }] });
         self.set_policy(&policy).await;
     }
 
-    pub(crate) async fn set_policy(&self, policy: &serde_json::Value) {
+    pub async fn set_policy(&self, policy: &serde_json::Value) {
         if let S3Server::SeaweedFs(server) = &self.server {
             return server.set_policy(policy, &self.secret).await;
         }
@@ -77,13 +77,13 @@ impl Bucket {
     }
 
     /// From now on the server accepts only this secret key.
-    pub(crate) async fn change_secret(&mut self, secret: &str) {
+    pub async fn change_secret(&mut self, secret: &str) {
         secret.clone_into(&mut self.secret);
         self.restart().await;
     }
 
     /// Kills the server (SIGKILL) if it runs, and starts it.
-    pub(crate) async fn restart(&mut self) {
+    pub async fn restart(&mut self) {
         self.kill();
         let log = File::create(self.directory.path().join("log")).unwrap();
         let mut command = match &self.server {
@@ -124,7 +124,7 @@ impl Bucket {
     }
 
     /// Kills the server (SIGKILL), if it runs.
-    pub(crate) fn kill(&mut self) {
+    pub fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
             child.kill().unwrap();
             child.wait().unwrap();
@@ -132,7 +132,7 @@ impl Bucket {
     }
 
     /// Returns a directory that has the present objects as files.
-    pub(crate) async fn files(&self) -> PathBuf {
+    pub async fn files(&self) -> PathBuf {
         let directory = self.object_directory();
         if let S3Server::SeaweedFs(server) = &self.server {
             server.download(&directory).await;
@@ -141,7 +141,7 @@ impl Bucket {
     }
 
     /// Adds, changes or removes objects, as the files of a directory.
-    pub(crate) async fn edit(&self, change: impl FnOnce(&Path) + Send) {
+    pub async fn edit(&self, change: impl FnOnce(&Path) + Send) {
         let directory = self.files().await;
         change(&directory);
         if let S3Server::SeaweedFs(server) = &self.server {
@@ -150,7 +150,7 @@ impl Bucket {
     }
 
     /// The directory in which the server itself keeps the objects. Only versitygw has one.
-    pub(crate) fn folder(&self) -> PathBuf {
+    pub fn folder(&self) -> PathBuf {
         assert!(matches!(self.server, S3Server::Versitygw));
         self.object_directory()
     }
@@ -160,7 +160,7 @@ impl Bucket {
     }
 
     /// How many records the objects of this format have, and how many different messages.
-    pub(crate) async fn counts(&self, format: &str) -> (u64, u64) {
+    pub async fn counts(&self, format: &str) -> (u64, u64) {
         let text = self
             .select(
                 "count(*), count(DISTINCT (stream_sequence, timestamp))",
@@ -172,7 +172,7 @@ impl Bucket {
     }
 
     /// What DuckDB selects from the objects of this format, as sorted lines of CSV.
-    pub(crate) async fn select(&self, columns: &str, format: &str) -> String {
+    pub async fn select(&self, columns: &str, format: &str) -> String {
         let reader = if format == "parquet" {
             "read_parquet"
         } else {
@@ -186,17 +186,17 @@ impl Bucket {
     }
 
     /// Where clients connect.
-    pub(crate) fn endpoint(&self) -> String {
+    pub fn endpoint(&self) -> String {
         format!("http://127.0.0.1:{}", self.proxy.port())
     }
 
     /// The file with the secret key.
-    pub(crate) fn key(&self) -> PathBuf {
+    pub fn key(&self) -> PathBuf {
         self.directory.path().join("key")
     }
 
     /// Lets a daemon write into the bucket, in many small objects.
-    pub(crate) fn choose(&self, settings: &mut Settings) {
+    pub fn choose(&self, settings: &mut Settings) {
         let key = self.key();
         settings
             .set("sink.type", "object_store")

@@ -1,16 +1,15 @@
 //! ClickHouse with its real engine. `clickhouse.py` stands for the HTTP interface.
 
 use std::fs::{self, File};
-use std::path::Path;
 use std::process::{Child, Stdio};
 
 use tempfile::TempDir;
 
-use crate::support::{DEADLINE, clean_command, eventually, free_port, request, tool};
+use crate::{DEADLINE, clean_command, eventually, free_port, request, tool};
 
 /// One server, on a loopback port that it keeps over restarts.
 #[derive(Debug)]
-pub(crate) struct Clickhouse {
+pub struct Clickhouse {
     directory: TempDir,
     port: u16,
     time_zone: &'static str,
@@ -18,11 +17,11 @@ pub(crate) struct Clickhouse {
 }
 
 impl Clickhouse {
-    pub(crate) async fn start() -> Self {
+    pub async fn start() -> Self {
         Self::start_in_zone("UTC").await
     }
 
-    pub(crate) async fn start_in_zone(time_zone: &'static str) -> Self {
+    pub async fn start_in_zone(time_zone: &'static str) -> Self {
         let mut server = Self {
             directory: tempfile::tempdir().unwrap(),
             port: free_port(),
@@ -34,9 +33,8 @@ impl Clickhouse {
     }
 
     /// Kills the server (SIGKILL) if it runs, and starts it.
-    pub(crate) async fn restart(&mut self) {
+    pub async fn restart(&mut self) {
         self.kill();
-        let project = Path::new(env!("CARGO_MANIFEST_DIR"));
         let runner = tool("clickhouse");
         let log = File::options()
             .create(true)
@@ -44,7 +42,7 @@ impl Clickhouse {
             .open(self.directory.path().join("log"))
             .unwrap();
         let mut command = clean_command(runner);
-        command.arg(project.join("tests/support/servers/clickhouse.py"));
+        command.arg(crate::in_repository("tests/harness/servers/clickhouse.py"));
         command
             .arg(self.port.to_string())
             .arg(self.directory.path())
@@ -75,17 +73,17 @@ impl Clickhouse {
     }
 
     /// From now on the user `sink` needs this password.
-    pub(crate) fn set_password(&self, password: &str) {
+    pub fn set_password(&self, password: &str) {
         fs::write(self.directory.path().join("password"), password).unwrap();
     }
 
     /// From now on errors come as if the server had sent status 200 and its headers already.
-    pub(crate) fn report_errors_late(&self) {
+    pub fn report_errors_late(&self) {
         fs::write(self.directory.path().join("late"), "").unwrap();
     }
 
     /// Runs a statement. Returns the rows, their values separated by tabs.
-    pub(crate) async fn sql(&self, sql: &str) -> Vec<String> {
+    pub async fn sql(&self, sql: &str) -> Vec<String> {
         let answer = request(self.port, "POST /?user=tests", sql, DEADLINE).await;
         match answer.unwrap() {
             (200, rows) => rows.lines().map(str::to_owned).collect(),
@@ -93,11 +91,11 @@ impl Clickhouse {
         }
     }
 
-    pub(crate) const fn port(&self) -> u16 {
+    pub const fn port(&self) -> u16 {
         self.port
     }
 
-    pub(crate) fn url(&self) -> String {
+    pub fn url(&self) -> String {
         format!("http://127.0.0.1:{}", self.port)
     }
 

@@ -6,11 +6,11 @@ use std::process::{Child, Stdio};
 use tempfile::TempDir;
 use tokio::net::TcpStream;
 
-use crate::support::{clean_command, eventually, free_port, tool};
+use crate::{clean_command, eventually, free_port, tool};
 
 /// A collector on a loopback port. It writes the spans that it gets into its log.
 #[derive(Debug)]
-pub(crate) struct Collector {
+pub struct Collector {
     directory: TempDir,
     port: u16,
     child: Option<Child>,
@@ -18,7 +18,7 @@ pub(crate) struct Collector {
 
 impl Collector {
     /// A collector that does not run yet.
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         Self {
             directory: tempfile::tempdir().unwrap(),
             port: free_port(),
@@ -27,12 +27,12 @@ impl Collector {
     }
 
     /// The port for OTLP over HTTP.
-    pub(crate) const fn port(&self) -> u16 {
+    pub const fn port(&self) -> u16 {
         self.port
     }
 
     /// Starts the collector, and waits until it accepts connections.
-    pub(crate) async fn start(&mut self) {
+    pub async fn start(&mut self) {
         let binary = tool("rotel");
         let log = File::create(self.directory.path().join("log")).unwrap();
         let mut command = clean_command(binary);
@@ -59,7 +59,7 @@ impl Collector {
     }
 
     /// The spans so far, as the collector writes them. Waits until there are `count`.
-    pub(crate) async fn spans(&self, count: usize) -> Vec<String> {
+    pub async fn spans(&self, count: usize) -> Vec<String> {
         eventually("the collector has the spans", async || {
             let log = fs::read_to_string(self.directory.path().join("log")).unwrap();
             let spans: Vec<_> = log.split("Span #").skip(1).map(str::to_owned).collect();

@@ -5,10 +5,10 @@ use std::process::{Child, Stdio};
 
 use tempfile::TempDir;
 
-use crate::support::{clean_command, tool};
+use crate::{clean_command, tool};
 
 /// A Debezium Server that runs until it is dropped.
-pub(crate) struct Debezium {
+pub struct Debezium {
     directory: TempDir,
     variables: &'static [(&'static str, &'static str)],
     child: Option<Child>,
@@ -16,10 +16,7 @@ pub(crate) struct Debezium {
 
 impl Debezium {
     /// Starts a server with this `config/application.properties` and these environment variables.
-    pub(crate) fn start(
-        properties: &str,
-        variables: &'static [(&'static str, &'static str)],
-    ) -> Self {
+    pub fn start(properties: &str, variables: &'static [(&'static str, &'static str)]) -> Self {
         let mut server = Self {
             directory: tempfile::tempdir().unwrap(),
             variables,
@@ -31,7 +28,7 @@ impl Debezium {
     }
 
     /// Kills the server if it runs, and starts it with these properties.
-    pub(crate) fn restart(&mut self, properties: &str) {
+    pub fn restart(&mut self, properties: &str) {
         self.kill();
         let directory = self.directory.path();
         fs::write(directory.join("config/application.properties"), properties).unwrap();
@@ -57,7 +54,7 @@ impl Debezium {
     }
 
     /// The text of a file in the server's directory, such as `log`. Empty if there is no such file.
-    pub(crate) fn file(&self, name: &str) -> String {
+    pub fn file(&self, name: &str) -> String {
         let bytes = fs::read(self.directory.path().join(name)).unwrap_or_default();
         String::from_utf8_lossy(&bytes).into_owned()
     }

@@ -8,7 +8,7 @@ use std::process::Command;
 
 use serde_json::json;
 
-use crate::support::{clean_command, tool};
+use crate::{clean_command, tool};
 
 /// The name of a built-in role, and of the user who has that role.
 pub(super) const SUPERUSER: &str = "superuser";

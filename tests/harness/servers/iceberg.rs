@@ -8,22 +8,20 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::servers::Bucket;
-use crate::support::{
-    DEADLINE, Settings, clean_command, eventually, free_port, output_of, request, tool,
-};
+use crate::{DEADLINE, Settings, clean_command, eventually, free_port, output_of, request, tool};
 
 const QUERY_PROGRAM: &str = include_str!("iceberg_query.py");
 
 /// The catalog, on a loopback port.
 #[derive(Debug)]
-pub(crate) struct IcebergCatalog {
+pub struct IcebergCatalog {
     directory: TempDir,
     port: u16,
     child: Child,
 }
 
 impl IcebergCatalog {
-    pub(crate) async fn start() -> Self {
+    pub async fn start() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let port = free_port();
         let log_path = directory.path().join("log");
@@ -53,12 +51,12 @@ impl IcebergCatalog {
         catalog
     }
 
-    pub(crate) fn url(&self) -> String {
+    pub fn url(&self) -> String {
         format!("http://127.0.0.1:{}", self.port)
     }
 
     /// Lets a daemon write into this table, such as `shop.orders`, without waiting for more messages.
-    pub(crate) fn choose(&self, settings: &mut Settings, table: &str) {
+    pub fn choose(&self, settings: &mut Settings, table: &str) {
         settings
             .set("sink.type", "iceberg")
             .set("sink.iceberg.catalog", self.url())
@@ -67,20 +65,20 @@ impl IcebergCatalog {
     }
 
     /// The folder of a table that has no location of its own.
-    pub(crate) fn folder_of(&self, table: &str) -> PathBuf {
+    pub fn folder_of(&self, table: &str) -> PathBuf {
         let warehouse = self.directory.path().join("warehouse");
         warehouse.join(table.replace('.', "/"))
     }
 
     /// Lets the catalog keep tables in `s3://events` of this server.
-    pub(crate) fn link(&self, bucket: &Bucket) {
+    pub fn link(&self, bucket: &Bucket) {
         let buckets = self.directory.path().join("buckets");
         fs::create_dir_all(&buckets).unwrap();
         std::os::unix::fs::symlink(bucket.folder(), buckets.join("events")).unwrap();
     }
 
     /// The statement after which DuckDB knows the tables as `lake.NAMESPACE.TABLE`.
-    pub(crate) fn attach(&self) -> String {
+    pub fn attach(&self) -> String {
         let url = self.url();
         format!("ATTACH '' AS lake (TYPE iceberg, ENDPOINT '{url}', AUTHORIZATION_TYPE 'none')")
     }
@@ -97,7 +95,7 @@ impl Drop for IcebergCatalog {
 
 /// An engine that reads Iceberg tables.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum IcebergReader {
+pub enum IcebergReader {
     /// Reads `iceberg_scan('FOLDER')` of the embedded catalog, or an attached REST catalog.
     DuckDb,
     /// Reads `icebergLocal('FOLDER')`.
@@ -106,7 +104,7 @@ pub(crate) enum IcebergReader {
 
 impl IcebergReader {
     /// Runs the statements in one process. Returns the rows of each, as an array of arrays.
-    pub(crate) async fn query(self, statements: &[String]) -> Vec<Value> {
+    pub async fn query(self, statements: &[String]) -> Vec<Value> {
         let (program, engine) = match self {
             Self::DuckDb => ("iceberg-readers", "duckdb"),
             Self::Clickhouse => ("clickhouse", "clickhouse"),
@@ -118,7 +116,7 @@ impl IcebergReader {
 }
 
 /// Runs Python source that can import pyiceberg, pyarrow and duckdb. Returns what it prints.
-pub(crate) async fn pyiceberg(source: &str, arguments: &[&str]) -> String {
+pub async fn pyiceberg(source: &str, arguments: &[&str]) -> String {
     python("iceberg-readers", &[&[source], arguments].concat()).await
 }
 

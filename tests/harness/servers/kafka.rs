@@ -18,33 +18,33 @@ use rdkafka::{ClientConfig, Message as _, Offset, TopicPartitionList};
 use tempfile::TempDir;
 use tokio::time::Instant;
 
-use crate::support::{DEADLINE, Proxy, ensure, eventually, free_port, output_of, tool};
+use crate::{DEADLINE, Proxy, ensure, eventually, free_port, output_of, tool};
 
 /// The password of the user `jetsink` for SASL PLAIN.
-pub(crate) const PLAIN_PASSWORD: &str = "plain-CANARY";
+pub const PLAIN_PASSWORD: &str = "plain-CANARY";
 
 /// One broker. All listeners are on loopback, and keep their ports over restarts.
 #[derive(Debug)]
-pub(crate) struct Kafka {
+pub struct Kafka {
     directory: TempDir,
     child: Option<Child>,
     /// Without TLS and SASL.
-    pub(crate) plain: KafkaClient,
+    pub plain: KafkaClient,
     /// Leads to a listener with SCRAM, which tells clients to connect to the proxy.
-    pub(crate) proxy: Proxy,
+    pub proxy: Proxy,
     /// TLS for `localhost`, with SASL PLAIN or SCRAM.
-    pub(crate) sasl_tls_port: u16,
+    pub sasl_tls_port: u16,
     /// TLS that requires the broker's own certificate from the client.
-    pub(crate) mutual_tls_port: u16,
+    pub mutual_tls_port: u16,
     /// SASL OAUTHBEARER with unsigned tokens.
-    pub(crate) oauth_port: u16,
+    pub oauth_port: u16,
     /// Tells clients to connect to `closed_port`, on which nothing listens.
-    pub(crate) astray_port: u16,
-    pub(crate) closed_port: u16,
+    pub astray_port: u16,
+    pub closed_port: u16,
 }
 
 impl Kafka {
-    pub(crate) async fn start() -> Self {
+    pub async fn start() -> Self {
         let [plain, controller, sasl, sasl_tls, mutual_tls] = [(); 5].map(|()| free_port());
         let [oauth, astray, closed] = [(); 3].map(|()| free_port());
         let mut kafka = Self {
@@ -132,7 +132,7 @@ impl Kafka {
     }
 
     /// Kills the broker (SIGKILL) if it runs, and starts it.
-    pub(crate) async fn restart(&mut self) {
+    pub async fn restart(&mut self) {
         self.kill();
         self.child = Some(self.java("kafka.Kafka", &[]).spawn().unwrap());
         eventually("Kafka has started", async || {
@@ -152,7 +152,7 @@ impl Kafka {
     }
 
     /// A file in the broker's folder, which has `certificate.pem` and `key.pem`.
-    pub(crate) fn file(&self, name: &str) -> PathBuf {
+    pub fn file(&self, name: &str) -> PathBuf {
         self.directory.path().join(name)
     }
 
@@ -174,7 +174,7 @@ impl Drop for Kafka {
 }
 
 /// The stream sequence in the headers of a record.
-pub(crate) fn stream_sequence_of(record: &OwnedMessage) -> u64 {
+pub fn stream_sequence_of(record: &OwnedMessage) -> u64 {
     let mut headers = record.headers().unwrap().iter();
     let header = headers.find(|header| header.key == "Jetsink-Stream-Sequence");
     let text = std::str::from_utf8(header.unwrap().value.unwrap());
@@ -183,7 +183,7 @@ pub(crate) fn stream_sequence_of(record: &OwnedMessage) -> u64 {
 
 /// Which records a reader sees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Isolation {
+pub enum Isolation {
     Uncommitted,
     /// What is committed now.
     Committed,
@@ -193,16 +193,16 @@ pub(crate) enum Isolation {
 
 /// Talks to the listener without TLS and SASL.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct KafkaClient {
+pub struct KafkaClient {
     port: u16,
 }
 
 impl KafkaClient {
-    pub(crate) fn brokers(self) -> String {
+    pub fn brokers(self) -> String {
         format!("127.0.0.1:{}", self.port)
     }
 
-    pub(crate) fn config(self) -> ClientConfig {
+    pub fn config(self) -> ClientConfig {
         let mut config = ClientConfig::new();
         config
             .set("bootstrap.servers", self.brokers())
@@ -210,7 +210,7 @@ impl KafkaClient {
         config
     }
 
-    pub(crate) async fn create_topic(self, name: &str, partitions: i32, settings: &[(&str, &str)]) {
+    pub async fn create_topic(self, name: &str, partitions: i32, settings: &[(&str, &str)]) {
         let admin: AdminClient<DefaultClientContext> = self.config().create().unwrap();
         let mut topic = NewTopic::new(name, partitions, TopicReplication::Fixed(1));
         topic.config = settings.to_vec();
@@ -226,7 +226,7 @@ impl KafkaClient {
         .await;
     }
 
-    pub(crate) async fn delete_topic(self, name: &str) {
+    pub async fn delete_topic(self, name: &str) {
         let admin: AdminClient<DefaultClientContext> = self.config().create().unwrap();
         let options = AdminOptions::new().request_timeout(Some(DEADLINE));
         let deleted = admin.delete_topics(&[name], &options).await.unwrap();
@@ -237,7 +237,7 @@ impl KafkaClient {
         .await;
     }
 
-    pub(crate) fn has_topic(self, name: &str) -> bool {
+    pub fn has_topic(self, name: &str) -> bool {
         let consumer: BaseConsumer = self.config().create().unwrap();
         let metadata = consumer.fetch_metadata(Some(name), DEADLINE).unwrap();
         metadata.topics()[0].error().is_none()
@@ -255,7 +255,7 @@ impl KafkaClient {
     }
 
     /// All records of a topic, those of each partition in their order. Blocks.
-    pub(crate) fn records(self, topic: &str, isolation: Isolation) -> Vec<OwnedMessage> {
+    pub fn records(self, topic: &str, isolation: Isolation) -> Vec<OwnedMessage> {
         let consumer = self.consumer(match isolation {
             Isolation::Uncommitted => "read_uncommitted",
             Isolation::Committed | Isolation::Settled => "read_committed",
@@ -294,13 +294,13 @@ impl KafkaClient {
     }
 
     /// The stream sequence of each record. Blocks.
-    pub(crate) fn sequences(self, topic: &str, isolation: Isolation) -> Vec<u64> {
+    pub fn sequences(self, topic: &str, isolation: Isolation) -> Vec<u64> {
         let records = self.records(topic, isolation);
         records.iter().map(stream_sequence_of).collect()
     }
 
     /// Sets the password of a user for SCRAM with SHA-256 or SHA-512 (AlterUserScramCredentials).
-    pub(crate) fn set_scram_password(self, user: &str, bits: usize, password: &str) {
+    pub fn set_scram_password(self, user: &str, bits: usize, password: &str) {
         let (mechanism, algorithm) = match bits {
             256 => (1, pbkdf2::PBKDF2_HMAC_SHA256),
             _ => (2, pbkdf2::PBKDF2_HMAC_SHA512),
@@ -327,7 +327,7 @@ impl KafkaClient {
     }
 
     /// Limits the bytes per second of the producers with this client id (AlterClientQuotas).
-    pub(crate) fn set_quota(self, client_id: &str, bytes_per_second: f64) {
+    pub fn set_quota(self, client_id: &str, bytes_per_second: f64) {
         let text = |body: &mut Vec<u8>, text: &str| {
             body.put_u16(text.len().try_into().unwrap());
             body.put_slice(text.as_bytes());

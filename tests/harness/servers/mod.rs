@@ -1,28 +1,31 @@
-//! The destination servers that tests/tools.sh installs. The default tests omit this module.
+//! The destination servers that tests/tools.sh installs.
 
 mod bucket;
 mod clickhouse;
 mod collector;
 mod debezium;
 mod elasticsearch;
-pub(crate) mod iceberg;
+pub mod iceberg;
 #[cfg(feature = "kafka")]
 mod kafka;
 mod mosquitto;
 mod mysql;
-pub(crate) mod postgres;
+pub mod postgres;
 mod search;
 mod seaweedfs;
 mod template;
 
-pub(crate) use bucket::Bucket;
-pub(crate) use clickhouse::Clickhouse;
-pub(crate) use collector::Collector;
-pub(crate) use debezium::Debezium;
-pub(crate) use iceberg::{IcebergCatalog, IcebergReader};
+pub use bucket::Bucket;
+pub use clickhouse::Clickhouse;
+pub use collector::Collector;
+pub use debezium::Debezium;
+pub use iceberg::{IcebergCatalog, IcebergReader};
 #[cfg(feature = "kafka")]
-pub(crate) use kafka::{Isolation, Kafka, KafkaClient, PLAIN_PASSWORD, stream_sequence_of};
-pub(crate) use mosquitto::Mosquitto;
-pub(crate) use mysql::Mysql;
-pub(crate) use postgres::{Pooler, Postgres};
-pub(crate) use search::{SearchEngine, SearchServer};
+pub use kafka::{Isolation, Kafka, KafkaClient, PLAIN_PASSWORD, stream_sequence_of};
+pub use mosquitto::Mosquitto;
+pub use mysql::Mysql;
+pub use postgres::{Pooler, Postgres};
+/// Cargo has no optional dev-dependencies, so the tests get the client from here.
+#[cfg(feature = "kafka")]
+pub use rdkafka;
+pub use search::{SearchEngine, SearchServer};

@@ -7,11 +7,11 @@ use std::process::{Child, Command, Stdio};
 use tempfile::TempDir;
 use tokio::net::TcpStream;
 
-use crate::support::{eventually, free_port, tool};
+use crate::{eventually, free_port, tool};
 
 /// One mosquitto, on a loopback port that it keeps over restarts. It stores nothing on disk.
 #[derive(Debug)]
-pub(crate) struct Mosquitto {
+pub struct Mosquitto {
     directory: TempDir,
     port: u16,
     child: Option<Child>,
@@ -19,7 +19,7 @@ pub(crate) struct Mosquitto {
 
 impl Mosquitto {
     /// Starts a broker with these lines in its configuration, and waits until it accepts connections.
-    pub(crate) async fn start(settings: &str) -> Self {
+    pub async fn start(settings: &str) -> Self {
         let mut broker = Self {
             directory: tempfile::tempdir().unwrap(),
             port: free_port(),
@@ -31,7 +31,7 @@ impl Mosquitto {
     }
 
     /// Writes the configuration file, which the broker reads at its next start.
-    pub(crate) fn configure(&self, settings: &str) {
+    pub fn configure(&self, settings: &str) {
         let port = self.port;
         // Otherwise mosquitto drops messages for a subscriber that reads slowly, or cannot read files of root.
         let text =
@@ -40,7 +40,7 @@ impl Mosquitto {
     }
 
     /// Kills the broker (SIGKILL) if it runs, and starts it.
-    pub(crate) async fn restart(&mut self) {
+    pub async fn restart(&mut self) {
         self.kill();
         let binary = tool("mosquitto");
         let log = File::create(self.folder().join("log")).unwrap();
@@ -66,7 +66,7 @@ impl Mosquitto {
     }
 
     /// Kills the broker (SIGKILL), if it runs.
-    pub(crate) fn kill(&mut self) {
+    pub fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
             child.kill().unwrap();
             child.wait().unwrap();
@@ -74,11 +74,11 @@ impl Mosquitto {
     }
 
     /// A folder for certificates and other files.
-    pub(crate) fn folder(&self) -> PathBuf {
+    pub fn folder(&self) -> PathBuf {
         self.directory.path().to_owned()
     }
 
-    pub(crate) const fn port(&self) -> u16 {
+    pub const fn port(&self) -> u16 {
         self.port
     }
 

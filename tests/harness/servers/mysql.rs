@@ -9,14 +9,14 @@ use mysql_async::{Conn, OptsBuilder, Row};
 use tempfile::TempDir;
 
 use super::template::create_data;
-use crate::support::{clean_command, eventually, free_port, tool};
+use crate::{clean_command, eventually, free_port, tool};
 
 /// The password of the user `sink`, who may do everything in the database `shop`.
 const PASSWORD: &str = "of-the-tests";
 
 /// One server, on a loopback port that it keeps over restarts.
 #[derive(Debug)]
-pub(crate) struct Mysql {
+pub struct Mysql {
     /// The name of the tool: `mariadb` or `mysqld`.
     program: &'static str,
     /// The value of `TZ`.
@@ -28,10 +28,10 @@ pub(crate) struct Mysql {
 }
 
 impl Mysql {
-    pub(crate) const PASSWORD: &str = PASSWORD;
+    pub const PASSWORD: &str = PASSWORD;
 
     /// Creates a new server and starts it.
-    pub(crate) async fn start() -> Self {
+    pub async fn start() -> Self {
         let program = if Self::is_mariadb() {
             "mariadb"
         } else {
@@ -41,7 +41,7 @@ impl Mysql {
     }
 
     /// As [`start`](Self::start), with this tool whatever `JETSINK_MYSQL` says, and in this time zone.
-    pub(crate) async fn start_program(program: &'static str, zone: Option<&'static str>) -> Self {
+    pub async fn start_program(program: &'static str, zone: Option<&'static str>) -> Self {
         let mut server = Self {
             program,
             zone,
@@ -62,7 +62,7 @@ impl Mysql {
         server
     }
 
-    pub(crate) fn is_mariadb() -> bool {
+    pub fn is_mariadb() -> bool {
         match std::env::var("JETSINK_MYSQL").as_deref() {
             Ok("mysql") => false,
             Ok("mariadb") | Err(_) => true,
@@ -71,7 +71,7 @@ impl Mysql {
     }
 
     /// Kills the server if it runs, and starts it.
-    pub(crate) async fn restart(&mut self) {
+    pub async fn restart(&mut self) {
         self.kill();
         let log = File::options()
             .create(true)
@@ -101,7 +101,7 @@ impl Mysql {
     }
 
     /// The same, and from now on the server has these options.
-    pub(crate) async fn restart_with(&mut self, options: Vec<String>) {
+    pub async fn restart_with(&mut self, options: Vec<String>) {
         self.options = options;
         self.restart().await;
     }
@@ -141,19 +141,19 @@ impl Mysql {
     }
 
     /// A connection of `root` to the database `shop`, with the server's own `sql_mode`.
-    pub(crate) async fn root(&self) -> Conn {
+    pub async fn root(&self) -> Conn {
         self.connect(Some("shop")).await.unwrap()
     }
 
     /// Runs SQL as `root`. Returns the rows of its first statement, their values joined by `|`.
-    pub(crate) async fn sql(&self, sql: &str) -> Vec<String> {
+    pub async fn sql(&self, sql: &str) -> Vec<String> {
         let rows = self.root().await.query::<Row, _>(sql).await;
         let rows = rows.unwrap_or_else(|error| panic!("{sql}: {error}"));
         rows.into_iter().map(line_of).collect()
     }
 
     /// Runs several statements in one session, and returns the rows of the last as `sql` does.
-    pub(crate) async fn last_result(&self, script: &str) -> Vec<String> {
+    pub async fn last_result(&self, script: &str) -> Vec<String> {
         let (preparation, last) = script.trim().rsplit_once(";\n").unwrap();
         let mut session = self.root().await;
         for statement in preparation.split(";\n") {
@@ -164,7 +164,7 @@ impl Mysql {
     }
 
     /// Ends the connections of the user `sink`.
-    pub(crate) async fn disconnect_sink(&self) {
+    pub async fn disconnect_sink(&self) {
         let sessions = "SELECT id FROM information_schema.processlist WHERE user = 'sink'";
         for id in self.sql(sessions).await {
             let _may_have_ended = self.root().await.query_drop(format!("KILL {id}")).await;
@@ -173,26 +173,26 @@ impl Mysql {
 
     /// Unlocks or locks the user `sink`. A changed password would not do: MySQL can go on accepting
     /// the old one from its cache.
-    pub(crate) async fn accept_user(&self, accepted: bool) {
+    pub async fn accept_user(&self, accepted: bool) {
         let change = if accepted { "UNLOCK" } else { "LOCK" };
         self.sql(&format!("ALTER USER sink ACCOUNT {change}")).await;
         self.disconnect_sink().await;
     }
 
-    pub(crate) const fn port(&self) -> u16 {
+    pub const fn port(&self) -> u16 {
         self.port
     }
 
-    pub(crate) fn socket(&self) -> PathBuf {
+    pub fn socket(&self) -> PathBuf {
         self.path("socket")
     }
 
     /// The URL for the user `sink`.
-    pub(crate) fn url(&self) -> String {
+    pub fn url(&self) -> String {
         format!("mysql://sink:{PASSWORD}@127.0.0.1:{}/shop", self.port)
     }
 
-    pub(crate) fn log(&self) -> String {
+    pub fn log(&self) -> String {
         fs::read_to_string(self.path("log")).unwrap_or_default()
     }
 

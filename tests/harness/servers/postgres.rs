@@ -10,14 +10,14 @@ use tempfile::TempDir;
 use tokio_postgres::{Client, Config, NoTls, SimpleQueryMessage};
 
 use super::template::create_data;
-use crate::support::{clean_command, eventually, free_port, tool};
+use crate::{clean_command, eventually, free_port, tool};
 
 /// The password of the user `postgres`, as which the tests sign in.
 const PASSWORD: &str = "of-the-tests";
 
 /// One server, on a loopback port that it keeps over restarts. Users sign in with a password.
 #[derive(Debug)]
-pub(crate) struct Postgres {
+pub struct Postgres {
     _directory: TempDir,
     data: PathBuf,
     port: u16,
@@ -25,10 +25,10 @@ pub(crate) struct Postgres {
 }
 
 impl Postgres {
-    pub(crate) const PASSWORD: &str = PASSWORD;
+    pub const PASSWORD: &str = PASSWORD;
 
     /// Creates a new server and starts it.
-    pub(crate) async fn start() -> Self {
+    pub async fn start() -> Self {
         let directory = tempfile::tempdir().unwrap();
         create_data(directory.path(), initdb).await;
         let mut server = Self {
@@ -42,7 +42,7 @@ impl Postgres {
     }
 
     /// Kills the server if it runs, and starts it.
-    pub(crate) async fn restart(&mut self) {
+    pub async fn restart(&mut self) {
         self.kill();
         eventually("PostgreSQL accepts connections", async || {
             // The processes of a killed server end a moment after it. Until then a new server refuses to start.
@@ -99,7 +99,7 @@ impl Postgres {
     }
 
     /// Kills all its processes (SIGKILL), as a crash of the machine does.
-    pub(crate) fn kill(&mut self) {
+    pub fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
             let _may_have_ended = kill_process_group(Pid::from_child(&child), Signal::KILL);
             child.wait().unwrap();
@@ -107,7 +107,7 @@ impl Postgres {
     }
 
     /// Runs SQL as `postgres`. Returns the rows, their values joined by `|`.
-    pub(crate) async fn sql(&self, sql: &str) -> Vec<String> {
+    pub async fn sql(&self, sql: &str) -> Vec<String> {
         let client = connect(self.port).await.unwrap();
         let answer = client
             .simple_query(sql)
@@ -127,19 +127,19 @@ impl Postgres {
         joined.collect()
     }
 
-    pub(crate) const fn port(&self) -> u16 {
+    pub const fn port(&self) -> u16 {
         self.port
     }
 
     /// The URL for clients that sign in as `postgres`.
-    pub(crate) fn url(&self) -> String {
+    pub fn url(&self) -> String {
         format!(
             "postgres://postgres:{PASSWORD}@127.0.0.1:{}/postgres",
             self.port
         )
     }
 
-    pub(crate) fn log(&self) -> String {
+    pub fn log(&self) -> String {
         fs::read_to_string(self.data.join("log")).unwrap_or_default()
     }
 }
@@ -160,19 +160,19 @@ impl Drop for Postgres {
 
 /// A pgbouncer in transaction mode, with one connection to its server.
 #[derive(Debug)]
-pub(crate) struct Pooler {
+pub struct Pooler {
     directory: TempDir,
     port: u16,
     child: Child,
 }
 
 impl Pooler {
-    pub(crate) async fn start(server: &Postgres) -> Self {
+    pub async fn start(server: &Postgres) -> Self {
         Self::for_port(server.port).await
     }
 
     /// A pooler for the server, or its proxy, on this port.
-    pub(crate) async fn for_port(server_port: u16) -> Self {
+    pub async fn for_port(server_port: u16) -> Self {
         let (directory, port) = (tempfile::tempdir().unwrap(), free_port());
         let folder = directory.path().display();
         let settings = format!(
@@ -208,7 +208,7 @@ impl Pooler {
         pooler
     }
 
-    pub(crate) const fn port(&self) -> u16 {
+    pub const fn port(&self) -> u16 {
         self.port
     }
 }
@@ -221,7 +221,7 @@ impl Drop for Pooler {
 }
 
 /// Signs in as `postgres`.
-pub(crate) async fn connect(port: u16) -> Result<Client, tokio_postgres::Error> {
+pub async fn connect(port: u16) -> Result<Client, tokio_postgres::Error> {
     let mut config = Config::new();
     config
         .host("127.0.0.1")

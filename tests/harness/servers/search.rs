@@ -9,10 +9,10 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use tempfile::TempDir;
 
 use super::elasticsearch;
-use crate::support::{curl, eventually, free_port, tool};
+use crate::{curl, eventually, free_port, tool};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum SearchEngine {
+pub enum SearchEngine {
     /// `JETSINK_OPENSEARCH` names another program that takes settings as `NAME=VALUE`.
     OpenSearch,
     Elasticsearch,
@@ -20,8 +20,8 @@ pub(crate) enum SearchEngine {
 
 /// One server, on a loopback port that it keeps over restarts.
 #[derive(Debug)]
-pub(crate) struct SearchServer {
-    pub(crate) engine: SearchEngine,
+pub struct SearchServer {
+    pub engine: SearchEngine,
     directory: TempDir,
     port: u16,
     transport_port: u16,
@@ -30,14 +30,14 @@ pub(crate) struct SearchServer {
 
 impl SearchServer {
     /// The password of every user of Elasticsearch.
-    pub(crate) const PASSWORD: &str = elasticsearch::PASSWORD;
+    pub const PASSWORD: &str = elasticsearch::PASSWORD;
 
-    pub(crate) async fn opensearch() -> Self {
+    pub async fn opensearch() -> Self {
         Self::start(SearchEngine::OpenSearch, tempfile::tempdir().unwrap()).await
     }
 
     /// The server has one user for each of these lists of privileges.
-    pub(crate) async fn elasticsearch(users: &[Vec<&str>]) -> Self {
+    pub async fn elasticsearch(users: &[Vec<&str>]) -> Self {
         let directory = tempfile::tempdir().unwrap();
         elasticsearch::configure(directory.path(), users);
         Self::start(SearchEngine::Elasticsearch, directory).await
@@ -56,7 +56,7 @@ impl SearchServer {
     }
 
     /// Kills the server (SIGKILL) if it runs, and starts it.
-    pub(crate) async fn restart(&mut self) {
+    pub async fn restart(&mut self) {
         self.kill();
         let log = File::create(self.directory.path().join("log")).unwrap();
         let mut command = self.command();
@@ -108,7 +108,7 @@ impl SearchServer {
     }
 
     /// The URL for a client that may do everything.
-    pub(crate) fn url(&self) -> String {
+    pub fn url(&self) -> String {
         match self.engine {
             SearchEngine::OpenSearch => format!("http://127.0.0.1:{}", self.port),
             SearchEngine::Elasticsearch => self.url_with(&[elasticsearch::SUPERUSER]),
@@ -116,7 +116,7 @@ impl SearchServer {
     }
 
     /// The URL for one of the users of [`Self::elasticsearch`].
-    pub(crate) fn url_with(&self, privileges: &[&str]) -> String {
+    pub fn url_with(&self, privileges: &[&str]) -> String {
         let user = elasticsearch::user_name(privileges);
         let password = elasticsearch::PASSWORD;
         format!("http://{user}:{password}@127.0.0.1:{}", self.port)

@@ -8,8 +8,8 @@ use std::process::Command;
 use serde_json::{Value, json};
 use url::Url;
 
-use crate::support::audit::files_below;
-use crate::support::{clean_command, curl, eventually, free_port, tool};
+use crate::audit::files_below;
+use crate::{clean_command, curl, eventually, free_port, tool};
 
 /// The flags of the ports that only the parts of the server use.
 const INTERNAL_PORTS: [&str; 6] = [

@@ -8,9 +8,7 @@ use std::process::Command;
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 
-use crate::support::{copy_folder, output_of};
-
-const CACHE: &str = env!("CARGO_TARGET_TMPDIR");
+use crate::{copy_folder, output_of};
 
 /// Creates `directory/data` as the command `initialize(directory)` would. The command runs again
 /// only if its arguments or its program have changed.
@@ -21,11 +19,11 @@ pub(super) async fn create_data(directory: &Path, initialize: impl Fn(&Path) -> 
     let arguments: Vec<_> = command.get_args().collect();
     let mut hasher = DefaultHasher::new();
     (program.modified().unwrap(), arguments).hash(&mut hasher);
-    let template = Path::new(CACHE).join(format!("data-{:x}", hasher.finish()));
+    let template = crate::paths::kept(&format!("data-{:x}", hasher.finish()));
 
     let guard = INITIALIZING.lock().await;
     if !template.exists() {
-        let staging = tempfile::tempdir_in(CACHE).unwrap();
+        let staging = tempfile::tempdir_in(template.parent().unwrap()).unwrap();
         let data = staging.path().join("data");
         fs::create_dir(&data).unwrap();
         output_of(initialize(staging.path())).await;

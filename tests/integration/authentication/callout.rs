@@ -3,11 +3,11 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use futures_util::StreamExt as _;
+use jetsink_harness::RigPlan;
 use nkeys::KeyPair;
 use serde_json::{Value, json};
 
 use super::Way;
-use crate::support::RigPlan;
 
 const TOKEN: &str = "token-for-the-callout";
 

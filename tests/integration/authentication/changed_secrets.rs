@@ -4,11 +4,11 @@ use std::fs;
 use std::path::PathBuf;
 
 use async_nats::ConnectOptions;
+use jetsink_harness::{Client, Rig, RigPlan};
 use nkeys::KeyPair;
 
 use super::fixture::assert_messages_flow;
 use super::{Account, Operator, Way};
-use crate::support::{Client, Rig, RigPlan};
 
 /// A rig, and a secret that changes first at the server and then in the file that the daemon reads.
 struct Change {

@@ -6,12 +6,12 @@ use std::path::Path;
 use async_nats::ConnectOptions;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use jetsink_harness::{Jetsink, Rig, RigPlan, dlq};
 use nkeys::KeyPair;
 use serde_json::{Value, json};
 
 use super::tls::Site;
 use super::{Account, Authority, Operator, Way};
-use crate::support::{Jetsink, Rig, RigPlan, dlq};
 
 const TOKEN: &str = "CANARY-TOKEN-CANARY";
 const PASSWORD: &str = "CANARY-PASSWORD";

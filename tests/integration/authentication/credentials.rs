@@ -1,10 +1,11 @@
 //! Credentials: a JWT that an account has signed, and the seed of its user.
 
+use jetsink_harness::{Rig, RigPlan, ServerKind};
+
 use super::fixture::assert_messages_flow;
 use super::jwts::now;
 use super::tls::Site as TlsSite;
 use super::{Account, Operator, User, Way};
-use crate::support::{Rig, RigPlan, ServerKind};
 
 /// A server in operator mode with one account.
 struct Site {

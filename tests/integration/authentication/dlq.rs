@@ -3,11 +3,11 @@
 use std::fs;
 
 use async_nats::ConnectOptions;
+use jetsink_harness::{Client, CommandOutput, RigPlan, Server, dlq};
 use nkeys::KeyPair;
 
 use super::tls::Site;
 use super::{Account, Operator};
-use crate::support::{Client, CommandOutput, RigPlan, Server, dlq};
 
 const PASSWORD: &str = "CANARY-PASSWORD";
 

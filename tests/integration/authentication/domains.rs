@@ -2,15 +2,15 @@
 
 use async_nats::ConnectOptions;
 use futures_util::StreamExt as _;
+use jetsink_harness::{
+    Client, DEADLINE, Rig, RigPlan, Sandbox, Server, ServerPlan, ensure, eventually, free_port,
+    oversized, small,
+};
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::time::timeout;
 
 use super::Way;
-use crate::support::{
-    Client, DEADLINE, Rig, RigPlan, Sandbox, Server, ServerPlan, ensure, eventually, free_port,
-    oversized, small,
-};
 
 /// The `jetstream` block of a server with a domain. It replaces the one that every test server has.
 fn domain(name: &str, store: &TempDir) -> String {

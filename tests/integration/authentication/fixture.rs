@@ -2,9 +2,8 @@
 
 use std::path::Path;
 
+use jetsink_harness::{Daemon, Rig, Settings, ensure, eventually, oversized, sequences, small};
 use toml::Value;
-
-use crate::support::{Daemon, Rig, Settings, ensure, eventually, oversized, sequences, small};
 
 /// Settings and variables of a daemon, and its secrets.
 #[derive(Clone, Debug, Default)]

@@ -3,10 +3,10 @@
 use std::fs;
 
 use async_nats::ConnectOptions;
+use jetsink_harness::{Client, Rig, RigPlan, Sandbox, small};
 use serde_json::json;
 
 use super::Way;
-use crate::support::{Client, Rig, RigPlan, Sandbox, small};
 
 /// Account HUB exports its JetStream API. Account EDGE imports it, and has JetStream itself. `response` is added to the export.
 async fn rig(response: &str) -> Rig {

@@ -1,7 +1,8 @@
 //! A user that may subscribe to its own replies and to nothing else.
 
+use jetsink_harness::RigPlan;
+
 use super::Way;
-use crate::support::RigPlan;
 
 /// A user with the permissions that docs/guides/connecting.md shows.
 fn authorization() -> String {

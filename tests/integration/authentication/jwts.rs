@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use jetsink::base::clock::{Clock as _, SystemClock};
+use jetsink_base::clock::{Clock as _, SystemClock};
 use nkeys::KeyPair;
 use serde_json::{Value, json};
 

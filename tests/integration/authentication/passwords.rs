@@ -3,10 +3,10 @@
 use std::fs;
 
 use async_nats::ConnectOptions;
+use jetsink_harness::{Rig, RigPlan, Server, ServerPlan};
 use nkeys::KeyPair;
 
 use super::Way;
-use crate::support::{Rig, RigPlan, Server, ServerPlan};
 
 const PASSWORD: &str = "CANARY-PASSWORD";
 const TOKEN: &str = "CANARY-TOKEN-CANARY";

@@ -2,10 +2,11 @@
 
 use std::fs;
 
+use jetsink_harness::{Client, Rig};
+
 use super::fixture::assert_messages_flow;
 use super::tls::Site;
 use super::{Authority, Way};
-use crate::support::{Client, Rig};
 
 /// Restarts the server, which then reads its certificate files again.
 async fn restarted(rig: &mut Rig, site: &Site) {

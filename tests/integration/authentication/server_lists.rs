@@ -1,13 +1,13 @@
 //! More than one server in `nats.servers`.
 
 use async_nats::ConnectOptions;
+use jetsink_harness::{
+    Client, Rig, RigPlan, Server, ServerPlan, ensure, eventually, eventually_promptly, free_port,
+};
 
 use super::Way;
 use super::fixture::assert_messages_flow;
 use super::tls::Site;
-use crate::support::{
-    Client, Rig, RigPlan, Server, ServerPlan, ensure, eventually, eventually_promptly, free_port,
-};
 
 /// A host name that never exists (RFC 2606).
 const NOWHERE: &str = "nats://nowhere.invalid:4222";

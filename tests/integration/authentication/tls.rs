@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use async_nats::ConnectOptions;
+use jetsink_harness::{Rig, RigPlan};
 use tempfile::TempDir;
 
 use super::{Authority, Pair, Way};
-use crate::support::{Rig, RigPlan};
 
 /// A CA, a server's and a client's certificate, in a folder.
 pub(super) struct Site {

@@ -1,8 +1,9 @@
 //! TLS that fails: the daemon must say what is wrong, and which key helps.
 
+use jetsink_harness::{Server, ServerPlan};
+
 use super::tls::Site;
 use super::{Authority, Pair, Way};
-use crate::support::{Server, ServerPlan};
 
 async fn server(pair: &Pair, more: &str) -> Server {
     let extra = format!("max_payload: 65536\n{}", pair.block(more));

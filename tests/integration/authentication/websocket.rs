@@ -1,9 +1,9 @@
 //! NATS over WebSocket.
 
+use jetsink_harness::{Daemon, RigPlan, dlq, free_port, small};
 use serde_json::json;
 
 use super::{Authority, Way};
-use crate::support::{Daemon, RigPlan, dlq, free_port, small};
 
 #[tokio::test]
 async fn daemon_sink_and_commands_connect_to_a_websocket_port() {

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
+use jetsink_harness::{
+    Daemon, Endpoint, RigPlan, dlq, ensure, eventually, oversized, small, within,
+};
 use tokio::time::Instant;
 
 use super::http_settings;
 use super::nginx::Nginx;
 use crate::sinks::http::numbers;
-use crate::support::{
-    Daemon, Endpoint, RigPlan, dlq, ensure, eventually, oversized, small, within,
-};
 
 #[tokio::test]
 async fn a_redrive_through_the_pipeline_passes_a_rate_limit() {

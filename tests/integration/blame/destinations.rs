@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
-use jetsink::testing::conformance::destinations;
+use jetsink_conformance::destinations;
+use jetsink_harness::Endpoint;
+use jetsink_harness::servers::{Clickhouse, Mysql, Postgres};
 
-use crate::servers::{Clickhouse, Mysql, Postgres};
 use crate::sinks::{clickhouse, http, mysql, postgres};
-use crate::support::Endpoint;
 
 const TABLES: &str = "table = 'orders_{tokens[1]}'\ntables = ['orders_0', 'orders_1', 'orders_2']";
 const ALL: &str = "(SELECT stream_sequence FROM orders_0 UNION ALL SELECT stream_sequence FROM orders_1 \
@@ -47,7 +47,7 @@ async fn a_url_that_fails_stops_no_other() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_postgres_table_that_is_missing_or_locked_stops_no_other() {
     let server = Postgres::start().await;
-    let other = crate::servers::postgres::connect(server.port())
+    let other = jetsink_harness::servers::postgres::connect(server.port())
         .await
         .unwrap();
     for (fail, repair) in [

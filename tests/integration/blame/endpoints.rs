@@ -7,19 +7,20 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use axum::http::StatusCode;
 use axum::http::header::LOCATION;
 use axum::response::IntoResponse as _;
-use jetsink::diagnostics::Level;
-use jetsink::disposition::Fault;
-use jetsink::message::envelope::{Envelope, SourceNames};
-use jetsink::sinks::SinkSettings as _;
-use jetsink::sinks::http::HttpSettings;
-use jetsink::testing::conformance::{message, messages, write_now};
+use jetsink_conformance::write_now;
+use jetsink_diagnostics::Level;
+use jetsink_disposition::Fault;
+use jetsink_harness::Endpoint;
+use jetsink_message::envelope::{Envelope, SourceNames};
+use jetsink_sinks_contract::SinkSettings as _;
+use jetsink_sinks_http::HttpSettings;
+use jetsink_sinks_kit::conformance::{message, messages};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::nginx::Nginx;
 use crate::sinks::http::open;
-use crate::support::Endpoint;
 
 fn with_body(body: &'static [u8], header: Option<(&'static str, &'static str)>) -> Envelope {
     let mut envelope = Envelope {

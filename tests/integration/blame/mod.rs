@@ -9,9 +9,8 @@ mod refusals;
 mod tables;
 mod waiting;
 
+use jetsink_harness::{Rig, Settings};
 use serde_json::Value;
-
-use crate::support::{Rig, Settings};
 
 /// Settings with the http sink and its defaults.
 fn http_settings(rig: &Rig, url: &str) -> Settings {
@@ -30,3 +29,6 @@ async fn only_letter(rig: &Rig) -> Value {
     assert_eq!(letters.len(), 1);
     letters[0].json()
 }
+
+/// A server that misbehaves when the conformance suite tells it to.
+struct Unreliable<'a, Server>(&'a Server);

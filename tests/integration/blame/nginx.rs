@@ -3,10 +3,9 @@
 use std::fs::{self, File};
 use std::process::{Child, Command, Stdio};
 
+use jetsink_harness::{Endpoint, eventually, free_port, tool};
 use tempfile::TempDir;
 use tokio::net::TcpStream;
-
-use crate::support::{Endpoint, eventually, free_port, tool};
 
 pub(crate) struct Nginx {
     directory: TempDir,

@@ -4,6 +4,11 @@ use std::collections::BTreeSet;
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
+use jetsink_harness::servers::postgres::connect;
+use jetsink_harness::servers::{Mysql, Postgres};
+use jetsink_harness::{
+    Daemon, Endpoint, Jetsink, Rig, RigPlan, Settings, dlq, ensure, eventually, eventually_promptly,
+};
 use mysql_async::prelude::Queryable as _;
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -11,11 +16,6 @@ use tokio::net::TcpListener;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::http_settings;
-use crate::servers::postgres::connect;
-use crate::servers::{Mysql, Postgres};
-use crate::support::{
-    Daemon, Endpoint, Jetsink, Rig, RigPlan, Settings, dlq, ensure, eventually, eventually_promptly,
-};
 
 async fn publish(rig: &Rig, bodies: impl Iterator<Item = serde_json::Value>) -> Vec<u64> {
     let bodies = bodies.map(|body| body.to_string().into_bytes());

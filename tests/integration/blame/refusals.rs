@@ -2,9 +2,9 @@
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
+use jetsink_harness::{Daemon, Endpoint, Rig, RigPlan, ensure, eventually, small};
 
 use super::http_settings;
-use crate::support::{Daemon, Endpoint, Rig, RigPlan, ensure, eventually, small};
 
 const RUN: usize = 300;
 

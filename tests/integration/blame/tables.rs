@@ -3,22 +3,23 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use jetsink::delivery::{BoxFuture, Sink};
-use jetsink::testing::conformance::blame::{self, Behaviour, Misbehave};
-use jetsink::testing::conformance::{self, message, messages, write_now};
+use jetsink_conformance::blame::{self, Behaviour, Misbehave};
+use jetsink_conformance::{self as conformance, write_now};
+use jetsink_delivery::{BoxFuture, Sink};
+use jetsink_harness::servers::postgres::connect;
+use jetsink_harness::servers::{Clickhouse, Postgres};
+use jetsink_harness::{Daemon, Rig, RigPlan, Settings, ensure, eventually};
+use jetsink_sinks_kit::conformance::{message, messages};
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::only_letter;
-use crate::servers::postgres::connect;
-use crate::servers::{Clickhouse, Postgres};
+use super::{Unreliable, only_letter};
 use crate::sinks::{clickhouse, postgres};
-use crate::support::{Daemon, Rig, RigPlan, Settings, ensure, eventually};
 
 const IDENTITY: &str = "stream text, stream_sequence bigint, timestamp timestamptz, PRIMARY KEY (stream, stream_sequence, timestamp)";
 
 /// A trigger whose lookup finds no row, or that raises the code of a lock wait.
-impl Misbehave for Postgres {
+impl Misbehave for Unreliable<'_, Postgres> {
     fn behave(&self, behaviour: Behaviour) -> BoxFuture<'_, ()> {
         let failure = if behaviour == Behaviour::Throttles {
             "RAISE SQLSTATE '55P03'"
@@ -27,17 +28,18 @@ impl Misbehave for Postgres {
         };
         let condition = condition(behaviour, "(NEW.payload ->> 'n')::int", "random() < 0.33");
         Box::pin(async move {
-            self.sql(&format!(
-                "CREATE OR REPLACE FUNCTION fails() RETURNS trigger LANGUAGE plpgsql AS
+            self.0
+                .sql(&format!(
+                    "CREATE OR REPLACE FUNCTION fails() RETURNS trigger LANGUAGE plpgsql AS
                  $$ BEGIN IF {condition} THEN {failure}; END IF; RETURN NULL; END $$"
-            ))
-            .await;
+                ))
+                .await;
         })
     }
 }
 
 /// A constraint that throws a code which is on no list, or the code for too many parts.
-impl Misbehave for Clickhouse {
+impl Misbehave for Unreliable<'_, Clickhouse> {
     fn behave(&self, behaviour: Behaviour) -> BoxFuture<'_, ()> {
         let code = if behaviour == Behaviour::Throttles {
             252
@@ -51,7 +53,7 @@ impl Misbehave for Clickhouse {
         );
         Box::pin(async move {
             let check = format!("NOT throwIf({condition}, 'no', toInt32({code}))");
-            self.sql(&format!(
+            self.0.sql(&format!(
                 "ALTER TABLE orders DROP CONSTRAINT IF EXISTS fails, ADD CONSTRAINT fails CHECK {check}"
             ))
             .await;
@@ -105,7 +107,7 @@ async fn the_postgres_sink_follows_the_rule_of_blame() {
     let sink = postgres::open(&server.url(), "table = \"orders\"")
         .await
         .unwrap();
-    server.behave(Behaviour::Works).await;
+    Unreliable(&*server).behave(Behaviour::Works).await;
     // Deferred, so that only the whole way of a new row meets it.
     server.sql("CREATE CONSTRAINT TRIGGER fails AFTER INSERT ON orders INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION fails()").await;
     let read = Arc::clone(&server);
@@ -113,7 +115,7 @@ async fn the_postgres_sink_follows_the_rule_of_blame() {
         let server = Arc::clone(&read);
         async move { postgres::stored(&server, "orders").await }
     });
-    blame::run(&rig, &*server).await;
+    blame::run(&rig, &Unreliable(&*server)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -130,7 +132,7 @@ async fn the_clickhouse_sink_follows_the_rule_of_blame() {
         let server = Arc::clone(&read);
         async move { clickhouse::stored(&server, "orders").await }
     });
-    blame::run(&rig, &*server).await;
+    blame::run(&rig, &Unreliable(&*server)).await;
 }
 
 #[tokio::test]

@@ -5,19 +5,20 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
-use jetsink::delivery::BoxFuture;
-use jetsink::testing::conformance::blame::{self, Behaviour, Misbehave};
-use jetsink::testing::conformance::{self, message};
+use jetsink_conformance as conformance;
+use jetsink_conformance::blame::{self, Behaviour, Misbehave};
+use jetsink_delivery::BoxFuture;
+use jetsink_harness::{Daemon, Endpoint, RigPlan, ensure, eventually, eventually_promptly, small};
+use jetsink_sinks_kit::conformance::message;
 use rustix::process::Signal;
 
-use super::{http_settings, only_letter};
+use super::{Unreliable, http_settings, only_letter};
 use crate::sinks::http::{numbers, numbers_of, open};
-use crate::support::{Daemon, Endpoint, RigPlan, ensure, eventually, eventually_promptly, small};
 
-impl Misbehave for Endpoint {
+impl Misbehave for Unreliable<'_, Endpoint> {
     fn behave(&self, behaviour: Behaviour) -> BoxFuture<'_, ()> {
         let requests = AtomicU64::new(1);
-        self.answer(move |request| {
+        self.0.answer(move |request| {
             let scattered = requests
                 .fetch_add(1, Ordering::Relaxed)
                 .wrapping_mul(0x9E37_79B9_7F4A_7C15)
@@ -68,7 +69,7 @@ async fn the_http_sink_follows_the_rule_of_blame() {
             refused: None,
             largest: message(2),
         };
-        blame::run(&rig, &*endpoint).await;
+        blame::run(&rig, &Unreliable(&*endpoint)).await;
     }
 }
 

@@ -1,8 +1,7 @@
 //! The command `config import`: the files that it reads, and its exit codes.
 
+use jetsink_harness::Jetsink;
 use serde_json::{Value, json};
-
-use crate::support::Jetsink;
 
 fn theirs(sink: &Value) -> Value {
     json!({ "nats": { "stream": "S", "consumer": "c", "subject": "a.>" }, "sink": sink })

@@ -4,10 +4,10 @@ use std::fs;
 use std::path::Path;
 
 use async_nats::HeaderMap;
+use jetsink_harness::{Daemon, Rig};
 use serde_json::{Value, json};
 
 use super::folder::run_in;
-use crate::support::{Daemon, Rig};
 
 /// The stream sequences of the records of a `files` sink.
 fn stored(directory: &Path) -> Vec<u64> {

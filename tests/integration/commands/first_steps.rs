@@ -3,13 +3,13 @@
 use std::path::Path;
 use std::process::Stdio;
 
+use jetsink_harness::{
+    Daemon, Jetsink, Rig, RigPlan, Server, Settings, Terminal, ensure, eventually, free_port, small,
+};
 use rustix::process::Signal;
 use serde_json::json;
 
 use crate::dead_letters::max_deliver::{answer, take};
-use crate::support::{
-    Daemon, Jetsink, Rig, RigPlan, Server, Settings, Terminal, ensure, eventually, free_port, small,
-};
 
 fn at_server(folder: &Path, server: &Server, line: &str) -> Jetsink {
     Jetsink::line(line)
@@ -106,7 +106,7 @@ async fn a_terminal_gets_ticks_totals_and_the_mask_that_hides_nothing() {
     run.shows("Stopped: 1 stored").await;
     let text = run.text();
     assert!(
-        text.contains("payload.email") && !text.contains("jetsink::"),
+        text.contains("payload.email") && !text.contains("jetsink_"),
         "{text}"
     );
 }

@@ -3,10 +3,9 @@
 use std::fs;
 use std::path::Path;
 
+use jetsink_harness::{Jetsink, Rig, free_port};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-
-use crate::support::{Jetsink, Rig, free_port};
 
 const COMMON: &str = "[nats]\nservers = ['nats://127.0.0.1:1']\n[delivery]\nbatch_size = 7\n";
 

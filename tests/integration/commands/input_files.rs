@@ -2,10 +2,9 @@
 
 use std::fs;
 
+use jetsink_harness::{Daemon, Jetsink, Rig, ensure, eventually};
 use rustix::process::Signal;
 use tempfile::TempDir;
-
-use crate::support::{Daemon, Jetsink, Rig, ensure, eventually};
 
 const TOML: &str = "[nats]\nservers = [\"127.0.0.1:1\"]\n[consumer]\nstream = \"Größe\"\ndurable = \"d\"\n[sink]\ntype = \"stdout\"\n\
                     [pre_sink_policy]\nenabled = true\nrules = [{ json_schema = \"schema.json\" }]\n";

@@ -5,11 +5,10 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
+use jetsink_harness::{Daemon, Jetsink, Rig, Settings, eventually, tool};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use toml::Table;
-
-use crate::support::{Daemon, Jetsink, Rig, Settings, eventually, tool};
 
 const BODY: &str = r#"{"order":17,"note":"it's {braces} and \"quotes\""}"#;
 

@@ -1,7 +1,7 @@
 //! `jetsink columns` takes the fields and types of Protobuf messages from their schema.
 
-use crate::support::ServerKind;
-use crate::support::shell::{Shell, assert_ended};
+use jetsink_harness::ServerKind;
+use jetsink_harness::shell::{Shell, assert_ended};
 
 const SCHEMA: &str = r#"syntax = "proto3";
     message Reading {

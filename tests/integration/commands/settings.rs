@@ -1,7 +1,7 @@
 //! `jetsink settings`, and the errors that point to it.
 
-use crate::support::shell::{Shell, assert_ended};
-use crate::support::{Endpoint, ServerKind};
+use jetsink_harness::shell::{Shell, assert_ended};
+use jetsink_harness::{Endpoint, ServerKind};
 
 #[tokio::test]
 async fn a_name_gets_its_section_or_its_setting_and_a_word_is_searched() {

@@ -4,9 +4,8 @@ use std::fs::File;
 use std::io::Read as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 
+use jetsink_harness::{Daemon, Rig, ensure, eventually, eventually_promptly, sequences, small};
 use rustix::fs::{CWD, Mode, OFlags, mkfifoat};
-
-use crate::support::{Daemon, Rig, ensure, eventually, eventually_promptly, sequences, small};
 
 #[tokio::test]
 async fn a_reader_of_the_logs_that_stands_still_holds_nothing_up() {

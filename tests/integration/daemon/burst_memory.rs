@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::support::{Daemon, Rig, ensure, eventually};
+use jetsink_harness::{Daemon, Rig, ensure, eventually};
 
 /// The resident memory that is not backed by a file, in KiB.
 fn private_memory(daemon: &Daemon) -> u64 {

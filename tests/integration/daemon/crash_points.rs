@@ -1,7 +1,7 @@
 //! The daemon crashes at every crash point in turn, with other settings than in tests/end_to_end.
 
-use crate::support::RigPlan;
-use crate::support::crashes::{rig_with_small_segments, survive_crashes};
+use jetsink_harness::RigPlan;
+use jetsink_harness::crashes::{rig_with_small_segments, survive_crashes};
 
 #[tokio::test]
 async fn compressed_segments_have_each_message_once() {

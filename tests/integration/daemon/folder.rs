@@ -10,15 +10,15 @@ use std::time::Duration;
 
 use axum::response::IntoResponse as _;
 use futures_util::StreamExt as _;
+use jetsink_harness::{
+    DEADLINE, Daemon, Endpoint, Rig, RigPlan, Settings, ensure, eventually, eventually_promptly,
+    holds_until, sequences, small,
+};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout};
 
 use super::systemd::take;
-use crate::support::{
-    DEADLINE, Daemon, Endpoint, Rig, RigPlan, Settings, ensure, eventually, eventually_promptly,
-    holds_until, sequences, small,
-};
 
 /// A folder `pipelines` beside a `common.toml`, on a rig.
 struct Folder<'a> {
@@ -260,7 +260,7 @@ fn assert_lines_are_named(log: &str) {
         let targets = lines.iter().map(|line| line["target"].as_str().unwrap());
         targets.map(str::to_owned).collect()
     };
-    let of_process = ["jetsink::daemon", "jetsink::admin::listener"];
+    let of_process = ["jetsink_daemon", "jetsink_admin::listener"];
     assert_eq!(targets(&unnamed), of_process.map(String::from).into());
     let named = targets(&named);
     assert!(named.contains("async_nats"), "{named:?}");

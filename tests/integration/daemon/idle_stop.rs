@@ -3,11 +3,10 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use jetsink_harness::{Daemon, Rig, RigPlan, Settings, ensure, eventually, on_both, small, within};
 use rustix::process::Signal;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy};
 use tokio::net::{TcpListener, TcpStream};
-
-use crate::support::{Daemon, Rig, RigPlan, Settings, ensure, eventually, on_both, small, within};
 
 /// Far below the expiry of the pulls, and long enough for a loaded machine.
 const PROMPTLY: Duration = Duration::from_secs(10);

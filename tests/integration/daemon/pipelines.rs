@@ -5,14 +5,13 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
-use jetsink::config::{self, Environment};
-use jetsink::diagnostics::NotReady;
-use jetsink::pipeline::{Pipeline, PipelineError, State};
-use jetsink::telemetry::{Health, Metrics};
+use jetsink_config::{self as config, Environment};
+use jetsink_diagnostics::NotReady;
+use jetsink_harness::{DEADLINE, Endpoint, RigPlan, Settings, ensure, eventually, small};
+use jetsink_pipeline::{Pipeline, PipelineError, State};
+use jetsink_telemetry::{Health, Metrics};
 use tokio::runtime::Handle;
 use tokio::time::timeout;
-
-use crate::support::{DEADLINE, Endpoint, RigPlan, Settings, ensure, eventually, small};
 
 /// A pipeline with the telemetry that it writes.
 struct Observed {

@@ -3,13 +3,12 @@
 use std::fs;
 use std::path::Path;
 
-use rustix::process::Signal;
-use serde_json::json;
-
-use crate::support::shell::Shell;
-use crate::support::{
+use jetsink_harness::shell::Shell;
+use jetsink_harness::{
     Daemon, Rig, ServerKind, Settings, ensure, eventually, oversized, sequences, small,
 };
+use rustix::process::Signal;
+use serde_json::json;
 
 /// Writes the configuration, sends SIGHUP, and waits until `jetsink status` has this text.
 async fn reload(daemon: &Daemon, settings: &Settings, told: &str) {

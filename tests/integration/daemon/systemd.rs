@@ -2,9 +2,8 @@
 
 use std::os::unix::net::UnixDatagram;
 
+use jetsink_harness::{Daemon, Rig, ensure, eventually, eventually_promptly};
 use rustix::process::Signal;
-
-use crate::support::{Daemon, Rig, ensure, eventually, eventually_promptly};
 
 /// The datagrams that have arrived.
 pub(super) fn take(socket: &UnixDatagram, told: &mut Vec<String>) {

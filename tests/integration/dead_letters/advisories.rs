@@ -3,13 +3,13 @@
 
 use std::fs;
 
+use jetsink_harness::{Daemon, RawClient, Rig, RigPlan, dlq, ensure, eventually, on_both};
 use serde_json::{Value, json};
 
 use crate::dead_letters::max_deliver::{
     DURABLE, EXHAUSTED, TERMINATED, advisories_done, answer, exhaust, lengthen_advisory_ack_wait,
     make_advisories, take,
 };
-use crate::support::{Daemon, RawClient, Rig, RigPlan, dlq, ensure, eventually, on_both};
 
 fn forged(sequence: u64) -> Value {
     json!({ "type": "io.nats.jetstream.advisory.v1.max_deliver", "id": "x", "timestamp": "2026-11-30T22:37:18.187951344Z",

@@ -4,9 +4,8 @@
 use std::collections::BTreeSet;
 
 use async_nats::HeaderMap;
+use jetsink_harness::{Client, Daemon, Rig, RigPlan, ServerKind, ensure, oversized};
 use serde_json::{Value, json};
-
-use crate::support::{Client, Daemon, Rig, RigPlan, ServerKind, ensure, oversized};
 
 /// Headers that a publisher may send in good faith. The server would obey them again if jetsink copied them into the dead letter.
 const COMMANDS: [(&str, &str); 9] = [
@@ -145,7 +144,7 @@ async fn each_rejection_has_a_letter(kind: ServerKind) {
     headers.insert("Nats-Msg-Id", "order-1");
     for body in [oversized(1).remove(0), oversized(1).remove(0)] {
         // The source forgets the id after its window; until then it responds with the first sequence.
-        crate::support::eventually("the source takes the id again", async || {
+        jetsink_harness::eventually("the source takes the id again", async || {
             let sequence = rig
                 .client
                 .publish_with("src.bad", headers.clone(), body.clone())
@@ -155,7 +154,7 @@ async fn each_rejection_has_a_letter(kind: ServerKind) {
         .await;
     }
     sequences.insert(rig.client.publish("src.bad", oversized(1).remove(0)).await);
-    crate::support::eventually("one letter for each message and durable", async || {
+    jetsink_harness::eventually("one letter for each message and durable", async || {
         let letters = rig.client.messages("DLQ").await;
         let mut found = letters
             .iter()

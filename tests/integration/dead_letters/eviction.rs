@@ -1,8 +1,7 @@
 //! A limit of the dead-letter stream would delete old letters for new ones.
 
+use jetsink_harness::{Daemon, Jetsink, RigPlan, dlq, oversized, small};
 use serde_json::json;
-
-use crate::support::{Daemon, Jetsink, RigPlan, dlq, oversized, small};
 
 /// Rejects 30 messages of a work queue, and then mends the stream with the printed command.
 async fn parks_until_mended(limit: &str, value: u64, fitting: std::ops::RangeInclusive<usize>) {

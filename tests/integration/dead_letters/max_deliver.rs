@@ -4,13 +4,12 @@
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
-use serde_json::{Value, json};
-use tokio::time::timeout;
-
-use crate::support::{
+use jetsink_harness::{
     DEADLINE, Daemon, Rig, RigPlan, ServerKind, Settings, Stored, ensure, eventually,
     eventually_promptly, holds_until, on_both, oversized, pace,
 };
+use serde_json::{Value, json};
+use tokio::time::timeout;
 
 pub(crate) const EXHAUSTED: &str = "$JS.EVENT.ADVISORY.CONSUMER.MAX_DELIVERIES.SRC.w";
 pub(crate) const TERMINATED: &str = "$JS.EVENT.ADVISORY.CONSUMER.MSG_TERMINATED.SRC.w";

@@ -1,9 +1,8 @@
 //! More settings of `[dead_letter]`: subject tokens, redaction, the breaker, and pipelines that read each other's dead letters.
 
 use async_nats::HeaderMap;
+use jetsink_harness::{Daemon, RigPlan, ServerKind, ensure, holds_until, oversized, small};
 use serde_json::json;
-
-use crate::support::{Daemon, RigPlan, ServerKind, ensure, holds_until, oversized, small};
 
 async fn letters_are_filed_and_redacted(kind: ServerKind) {
     // The source stream accepts the header `Nats-Rollup` from publishers.

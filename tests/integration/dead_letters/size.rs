@@ -4,13 +4,11 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-
-use jetsink::base::reason::{ReasonCode, Stage};
-use jetsink::dead_letter::{Format, Part, chain};
-use jetsink::testing::builders::envelope;
+use jetsink_base::reason::{ReasonCode, Stage};
+use jetsink_dead_letter::{Format, Part, chain};
+use jetsink_harness::{Daemon, MqttClient, MqttPublish, Rig, RigPlan, ServerKind, dlq, letter};
+use jetsink_message::envelope::builder::envelope;
 use serde_json::json;
-
-use crate::support::{Daemon, MqttClient, MqttPublish, Rig, RigPlan, ServerKind, dlq, letter};
 
 const SIZES: [usize; 5] = [65_536, 65_400, 65_000, 50_000, 2_000];
 

@@ -3,13 +3,14 @@
 use async_nats::HeaderMap;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use jetsink::base::clock::Timestamp;
-use jetsink::dead_letter::{PartNumber, message_id};
-use jetsink::message::envelope::Identity;
+use jetsink_base::clock::Timestamp;
+use jetsink_dead_letter::{PartNumber, message_id};
+use jetsink_harness::{
+    Daemon, Rig, RigPlan, ServerKind, dlq, ensure, eventually, oversized, small,
+};
+use jetsink_message::envelope::Identity;
 use rustix::process::Signal;
 use serde_json::{Value, json};
-
-use crate::support::{Daemon, Rig, RigPlan, ServerKind, dlq, ensure, eventually, oversized, small};
 
 #[tokio::test]
 async fn a_stream_that_drops_its_oldest_is_warned_of_at_start() {

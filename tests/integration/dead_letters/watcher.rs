@@ -2,13 +2,13 @@
 
 use async_nats::HeaderMap;
 use futures_util::StreamExt as _;
+use jetsink_harness::{
+    DEADLINE, Daemon, Rig, RigPlan, ServerKind, Settings, ensure, eventually, jetsink, on_both,
+};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use super::max_deliver::{answer, exhaust, take};
-use crate::support::{
-    DEADLINE, Daemon, Rig, RigPlan, ServerKind, Settings, ensure, eventually, jetsink, on_both,
-};
 
 fn application(retention: &str) -> RigPlan {
     RigPlan::default()

@@ -1,13 +1,12 @@
 //! One acknowledgement for many messages (`consumer.ack_policy = "all"`) with a real server. `daemon/crash_points.rs` crashes the daemon at each crash point.
 
 use futures_util::{FutureExt as _, StreamExt as _};
-use rustix::process::Signal;
-use serde_json::{Value, json};
-
-use crate::support::{
+use jetsink_harness::{
     Daemon, RawClient, Rig, RigPlan, ServerKind, Settings, Trace, ensure, eventually,
     eventually_promptly, number_from_env, oversized, records, sequences, small, whole_records,
 };
+use rustix::process::Signal;
+use serde_json::{Value, json};
 
 async fn rig() -> (Rig, Settings) {
     let rig = RigPlan::redelivering()

@@ -1,11 +1,10 @@
 //! The daemon must follow the ack wait that the server uses. It begins when the server sends the message.
 
-use serde_json::json;
-
-use crate::support::{
+use jetsink_harness::{
     Daemon, Rig, RigPlan, ServerKind, Trace, ensure, eventually, eventually_promptly, on_both,
     small,
 };
+use serde_json::json;
 
 #[tokio::test]
 async fn a_backoff_that_would_replace_the_ack_wait_is_not_taken_in_silence() {

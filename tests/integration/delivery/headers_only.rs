@@ -1,8 +1,7 @@
 //! Only the configuration of the durable decides whether a body was left out, never a header of the message.
 
 use async_nats::HeaderMap;
-
-use crate::support::{Daemon, RigPlan, ServerKind, on_both, whole_records};
+use jetsink_harness::{Daemon, RigPlan, ServerKind, on_both, whole_records};
 
 #[tokio::test]
 async fn a_durable_that_leaves_bodies_out_is_refused_unless_it_is_expected() {

@@ -1,8 +1,7 @@
 //! An interest stream does not keep messages that were published before the durable existed.
 
+use jetsink_harness::{Daemon, RigPlan, ServerKind, on_both};
 use serde_json::Value;
-
-use crate::support::{Daemon, RigPlan, ServerKind, on_both};
 
 async fn earlier_messages_are_gone(kind: ServerKind) {
     let mut plan = RigPlan::default().source("retention", "interest");

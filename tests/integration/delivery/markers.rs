@@ -1,8 +1,7 @@
 //! Deletion markers of the stream are not data. Messages that only look like markers are.
 
 use async_nats::HeaderMap;
-
-use crate::support::{RigPlan, ensure, eventually};
+use jetsink_harness::{RigPlan, ensure, eventually};
 
 fn headers(lines: &[(&'static str, &str)]) -> HeaderMap {
     let mut headers = HeaderMap::new();

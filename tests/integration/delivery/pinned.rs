@@ -8,15 +8,14 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
-use rustix::process::Signal;
-use serde_json::{Value, json};
-use tokio::time::Instant;
-
-use crate::support::wait::stays;
-use crate::support::{
+use jetsink_harness::wait::stays;
+use jetsink_harness::{
     Daemon, Endpoint, RawClient, Record, Rig, RigPlan, ServerKind, Settings, Tmpfs, Trace, ensure,
     eventually, eventually_promptly, on_both, records, sequences, small,
 };
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use tokio::time::Instant;
 
 /// `priority_timeout` of the durable: how long the pinned daemon may be silent.
 const SILENCE: Duration = Duration::from_secs(3);

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use serde_json::{Value, json};
-
-use crate::support::{
+use jetsink_harness::{
     Daemon, RawClient, Rig, RigPlan, ServerKind, ensure, eventually, eventually_promptly, on_both,
     oversized, pace, sequences, small,
 };
+use serde_json::{Value, json};
 
 const QUIET: Duration = Duration::from_secs(6);
 
@@ -348,7 +347,7 @@ mod timing {
         let before = second.metrics().await.unwrap();
         stays_calm(&second).await;
         let after = second.metrics().await.unwrap();
-        let told = |metrics: &crate::support::Metrics| {
+        let told = |metrics: &jetsink_harness::Metrics| {
             metrics.sum("jetsink_pull_statuses_total", &["too_many_waiting"])
         };
         assert!(

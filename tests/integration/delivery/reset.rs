@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use jetsink_harness::{Daemon, Endpoint, RigPlan, ensure, eventually};
 use serde_json::json;
-
-use crate::support::{Daemon, Endpoint, RigPlan, ensure, eventually};
 
 const MESSAGES: u64 = 300;
 

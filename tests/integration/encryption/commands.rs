@@ -4,10 +4,10 @@ use std::fs::{self, File};
 use std::process::Command;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use jetsink_harness::{Daemon, Rig, Settings};
 use serde_json::{Value, json};
 
 use super::{Keys, assert_hidden, body, json, visible_content};
-use crate::support::{Daemon, Rig, Settings};
 
 const GUIDE: &str = include_str!("../../../docs/guides/encryption.md");
 /// Envelopes that nats-sinks 0.4.3 (https://pypi.org/project/nats-sinks/) has made with test keys,

@@ -5,11 +5,11 @@ use std::env;
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
+use jetsink_harness::{Daemon, Endpoint, Jetsink, RawClient, Rig, RigPlan, Settings};
 use serde_json::json;
 
 use super::{CANARY, Keys, assert_daemon_hides, assert_hidden, body, json, visible_content};
 use crate::dead_letters::max_deliver::{advisories_done, answer, make_advisories, take};
-use crate::support::{Daemon, Endpoint, Jetsink, RawClient, Rig, RigPlan, Settings};
 
 const RULES: &str = r#"
     [message_authenticity]

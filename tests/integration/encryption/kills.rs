@@ -3,13 +3,13 @@
 use std::fs;
 use std::path::PathBuf;
 
+use jetsink_harness::servers::Bucket;
+use jetsink_harness::{
+    Daemon, Rig, RigPlan, Settings, ensure, eventually_promptly, number_from_env,
+};
 use serde_json::json;
 
 use super::{Keys, assert_hidden, body, files_below, json, visible_content};
-use crate::servers::Bucket;
-use crate::support::{
-    Daemon, Rig, RigPlan, Settings, ensure, eventually_promptly, number_from_env,
-};
 
 const MESSAGES_PER_KILL: u64 = 200;
 

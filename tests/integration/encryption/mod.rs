@@ -10,11 +10,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use jetsink_harness::{CommandOutput, Daemon, Jetsink, Settings};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
-
-use crate::support::{CommandOutput, Daemon, Jetsink, Settings};
 
 pub(crate) const CANARY: &str = "CANARY-CANARY";
 

@@ -2,10 +2,10 @@
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
+use jetsink_harness::{Daemon, Endpoint, Rig, RigPlan, Settings, eventually};
 use rustix::process::Signal;
 
 use super::{Keys, assert_hidden, body, json};
-use crate::support::{Daemon, Endpoint, Rig, RigPlan, Settings, eventually};
 
 fn to_endpoint(rig: &Rig, url: &str) -> Settings {
     let mut settings = rig.settings_for_small();

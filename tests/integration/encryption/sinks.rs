@@ -3,11 +3,11 @@
 use std::fs;
 use std::path::Path;
 
+use jetsink_harness::servers::{Bucket, Clickhouse, Mosquitto, Postgres};
+use jetsink_harness::{Daemon, Endpoint, Rig, RigPlan, Settings, Subscriber, tool};
 use serde_json::json;
 
 use super::{Keys, assert_daemon_hides, assert_hidden, body, files_below, json, visible_content};
-use crate::servers::{Bucket, Clickhouse, Mosquitto, Postgres};
-use crate::support::{Daemon, Endpoint, Rig, RigPlan, Settings, Subscriber, tool};
 
 struct Sandbox {
     rig: Rig,
@@ -205,7 +205,10 @@ async fn postgres_has_only_envelopes() {
 
 #[tokio::test]
 async fn mysql_has_only_envelopes() {
-    let (sandbox, mysql) = (Sandbox::start().await, crate::servers::Mysql::start().await);
+    let (sandbox, mysql) = (
+        Sandbox::start().await,
+        jetsink_harness::servers::Mysql::start().await,
+    );
     let url = mysql.url();
     let sink = format!("sink = {{ type = 'mysql', mysql = {{ url = {url:?}, table = 't' }} }}");
     sandbox.run("mysql", &sink).await;

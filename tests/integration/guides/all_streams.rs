@@ -1,12 +1,12 @@
 //! `jetsink init --stream '*'`, and its recipe in docs/guides/all-at-once.md.
 
+use jetsink_harness::ServerKind;
+use jetsink_harness::shell::{Shell, assert_ended};
 use serde_json::{Value, json};
 
 use super::blocks;
 use super::examples::guide;
 use super::table_recipes::database::Database;
-use crate::support::ServerKind;
-use crate::support::shell::{Shell, assert_ended};
 
 /// Creates a stream with one message.
 async fn add_stream(shell: &Shell, name: &str, retention: &str) {

@@ -1,13 +1,13 @@
 //! `jetsink init --table '*'`, and its recipe in docs/guides/replica.md.
 
+use jetsink_harness::servers::{Mysql, Postgres};
+use jetsink_harness::shell::{Shell, assert_ended};
+use jetsink_harness::{CommandOutput, ServerKind, free_port};
 use serde_json::{Value, json};
 
 use super::blocks;
 use super::examples::guide;
 use super::table_recipes::database::Database;
-use crate::servers::{Mysql, Postgres};
-use crate::support::shell::{Shell, assert_ended};
-use crate::support::{CommandOutput, ServerKind, free_port};
 
 pub(super) const SHOWN_DATABASE: &str = "postgres://jetsink@127.0.0.1/replica";
 const ITEMS: &str = r#"CREATE TABLE items (order_id int, n int, sku text, PRIMARY KEY (order_id, n),

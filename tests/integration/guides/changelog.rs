@@ -2,11 +2,12 @@
 
 use std::fs;
 
+use jetsink_harness::servers::Postgres;
+use jetsink_harness::shell::Shell;
+use jetsink_harness::{ServerKind, tool};
+
 use super::examples::PROJECT;
 use super::inline_code;
-use crate::servers::Postgres;
-use crate::support::shell::Shell;
-use crate::support::{ServerKind, tool};
 
 fn query(beginning: &str) -> String {
     let changelog = fs::read_to_string(format!("{PROJECT}/docs/CHANGELOG.md")).unwrap();

@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
+use jetsink_harness::{Daemon, RigPlan, Settings};
 use serde_json::{Value, json};
 
 use super::blocks;
-use crate::support::{Daemon, RigPlan, Settings};
 
 const PAGE: &str = include_str!("../../../docs/guides/table-recipes.md");
 

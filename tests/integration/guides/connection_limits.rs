@@ -3,14 +3,14 @@
 use std::fs;
 
 use async_nats::ConnectOptions;
+use jetsink_harness::servers::{Mysql, Pooler, Postgres};
+use jetsink_harness::shell::{Shell, assert_ended};
+use jetsink_harness::{Client, Server, ServerKind, ServerPlan, ensure, eventually, free_port};
 use serde_json::{Value, json};
 
 use super::examples::guide;
 use super::generated_files::findings;
 use super::inline_code;
-use crate::servers::{Mysql, Pooler, Postgres};
-use crate::support::shell::{Shell, assert_ended};
-use crate::support::{Client, Server, ServerKind, ServerPlan, ensure, eventually, free_port};
 
 const INIT: &str = "jetsink init --stream ORDERS --table '*'";
 

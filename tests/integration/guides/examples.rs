@@ -4,17 +4,19 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
+use jetsink_harness::servers::{
+    Bucket, Clickhouse, Isolation, KafkaClient, Mosquitto, Mysql, Postgres,
+};
+use jetsink_harness::shell::Shell;
+use jetsink_harness::{
+    Endpoint, RigPlan, ServerKind, Settings, Subscriber, ensure, eventually, free_port, jetsink,
+    tool,
+};
 use regex::Regex;
 use serde_json::{Value, json};
 
 use super::{SQLITE, blocks};
 use crate::blame::nginx::Nginx;
-use crate::servers::{Bucket, Clickhouse, Isolation, KafkaClient, Mosquitto, Mysql, Postgres};
-use crate::support::shell::Shell;
-use crate::support::{
-    Endpoint, RigPlan, ServerKind, Settings, Subscriber, ensure, eventually, free_port, jetsink,
-    tool,
-};
 
 pub(super) const PROJECT: &str = env!("CARGO_MANIFEST_DIR");
 const ORDER: &str = r#"{"order":17}"#;

@@ -1,9 +1,8 @@
 //! "Deletes and filters" in docs/guides/transform.md.
 
+use jetsink_harness::shell::Shell;
+use jetsink_harness::{Endpoint, ServerKind};
 use serde_json::json;
-
-use crate::support::shell::Shell;
-use crate::support::{Endpoint, ServerKind};
 
 const KEEP: &str = r#"transform.rules = [{ decode = 'debezium', keep = 'payload.tenant == "a"', set_headers.Mail = 'payload.email' }]"#;
 const WHERE: &str = "transform = { where = 'payload.id == 1', rules = [{ decode = 'debezium' }] }";

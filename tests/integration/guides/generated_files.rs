@@ -2,10 +2,9 @@
 
 use std::fs;
 
+use jetsink_harness::ServerKind;
+use jetsink_harness::shell::{Shell, assert_ended};
 use serde_json::{Value, json};
-
-use crate::support::ServerKind;
-use crate::support::shell::{Shell, assert_ended};
 
 const INIT: &str = "jetsink init --stream '*' --to archive";
 

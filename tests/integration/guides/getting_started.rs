@@ -3,11 +3,11 @@
 //! Each line of an `sh` block is a command. A `toml` block is appended to `jetsink.toml`. A `text` or `json` block is what the
 //! command before it prints. Any other block fails the test.
 
+use jetsink_harness::recipe::assert_announced;
+use jetsink_harness::{Jetsink, Server, ServerPlan, free_port};
 use regex::Regex;
 
 use super::{SQLITE, inline_code};
-use crate::support::recipe::assert_announced;
-use crate::support::{Jetsink, Server, ServerPlan, free_port};
 
 const README: &str = include_str!("../../../README.md");
 const GETTING_STARTED: &str = include_str!("../../../docs/getting-started.md");

@@ -2,16 +2,16 @@
 
 use std::fs;
 
+use jetsink_harness::audit::{audit, counts};
+use jetsink_harness::crashes::crash_at;
+use jetsink_harness::recipe::assert_announced;
+use jetsink_harness::servers::IcebergReader;
+use jetsink_harness::servers::iceberg::pyiceberg;
+use jetsink_harness::{Daemon, Jetsink, Rig, RigPlan, Server, ServerPlan, Settings, small};
 use serde_json::json;
 
 use super::blocks;
 use super::transform::outcome_in;
-use crate::servers::IcebergReader;
-use crate::servers::iceberg::pyiceberg;
-use crate::support::audit::{audit, counts};
-use crate::support::crashes::crash_at;
-use crate::support::recipe::assert_announced;
-use crate::support::{Daemon, Jetsink, Rig, RigPlan, Server, ServerPlan, Settings, small};
 
 const PAGE: &str = include_str!("../../../docs/guides/iceberg-sink.md");
 

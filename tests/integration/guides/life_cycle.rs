@@ -2,13 +2,13 @@
 
 use std::fs;
 
+use jetsink_harness::ServerKind;
+use jetsink_harness::shell::{Shell, assert_ended};
 use serde_json::{Value, json};
 
 use super::examples::guide;
 use super::{SQLITE, blocks};
 use crate::commands::run::changes::support::{accepting_by_variable, token};
-use crate::support::ServerKind;
-use crate::support::shell::{Shell, assert_ended};
 
 const ADA: &str = "ada@example.org";
 const TABLE: &str = "--stream ORDERS --to sqlite:orders.db";

@@ -6,8 +6,9 @@ use std::path::Path;
 
 use async_nats::HeaderMap;
 use futures_util::{StreamExt as _, stream};
-use jetsink::message::envelope::Metadata;
-use jetsink::stages::authenticity::{
+use jetsink_harness::{Jetsink, Rig, Settings};
+use jetsink_message::envelope::Metadata;
+use jetsink_stages::authenticity::{
     Algorithm, AuthenticityHeaders, SignedField, SigningInput, SigningKey,
 };
 use regex::Regex;
@@ -17,7 +18,6 @@ use tokio::net::TcpListener;
 
 use super::blocks;
 use super::transform::outcome_in;
-use crate::support::{Jetsink, Rig, Settings};
 
 /// The findings that say that a rule or path does not fit.
 const CODES: [&str; 7] = [

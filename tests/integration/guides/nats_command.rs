@@ -1,14 +1,13 @@
 //! Runs the commands of docs/guides/dead-letters.md with the real `nats` command, if it is installed.
 
 use async_nats::ConnectOptions;
-use jetsink::base::reason::{ReasonCode, Stage};
-use jetsink::dead_letter::Format;
-use jetsink::testing::builders::envelope;
-use serde_json::json;
-
-use crate::support::{
+use jetsink_base::reason::{ReasonCode, Stage};
+use jetsink_dead_letter::Format;
+use jetsink_harness::{
     Client, CommandOutput, Jetsink, RigPlan, Server, ServerPlan, dlq, eventually, letter,
 };
+use jetsink_message::envelope::builder::envelope;
+use serde_json::json;
 
 /// The beginning of each command, and a text that its output must contain.
 const SHOWS: [(&str, &str); 4] = [

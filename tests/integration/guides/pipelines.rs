@@ -2,13 +2,13 @@
 
 use std::fs;
 
+use jetsink_harness::recipe::assert_announced;
+use jetsink_harness::servers::Bucket;
+use jetsink_harness::{Daemon, Endpoint, RigPlan};
 use serde_json::{Value, json};
 
 use super::blocks;
 use crate::commands::folder::run_in;
-use crate::servers::Bucket;
-use crate::support::recipe::assert_announced;
-use crate::support::{Daemon, Endpoint, RigPlan};
 
 const PAGE: &str = include_str!("../../../docs/guides/pipelines.md");
 

@@ -1,13 +1,13 @@
 //! Runs the manual's recipes with `--propose-columns`, and `jetsink columns` beside a table.
 
+use jetsink_harness::servers::Postgres;
+use jetsink_harness::shell::{Shell, assert_ended};
+use jetsink_harness::{CommandOutput, ServerKind};
 use serde_json::json;
 
 use super::blocks;
 use super::examples::guide;
 use super::table_recipes::database::Database;
-use crate::servers::Postgres;
-use crate::support::shell::{Shell, assert_ended};
-use crate::support::{CommandOutput, ServerKind};
 
 /// Runs the first commands of a recipe as a backfill into this database.
 async fn follow(recipe: &str, shell: &Shell, database: &Database) {

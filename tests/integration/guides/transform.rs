@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
+use jetsink_harness::{Daemon, Jetsink, RigPlan, Settings, dlq, records};
 use serde_json::{Value, json};
 
 use super::blocks;
-use crate::support::{Daemon, Jetsink, RigPlan, Settings, dlq, records};
 
 const PAGE: &str = include_str!("../../../docs/guides/transform.md");
 const ADDRESS: &str = "ann@example.org";

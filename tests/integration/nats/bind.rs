@@ -2,16 +2,17 @@
 
 use std::time::Duration;
 
-use jetsink::base::secret::{Secret, SecretSource};
-use jetsink::delivery::{Acker as _, Confirm, Settled};
-use jetsink::nats::{BindMode, NatsAcker, NatsError, SignIn};
+use jetsink_base::secret::{Secret, SecretSource};
+use jetsink_delivery::{Acker as _, Confirm, Settled};
+use jetsink_harness::{DEADLINE, Rig, RigPlan, ServerKind, small};
+use jetsink_jetstream::connection::SignIn;
+use jetsink_nats::{BindMode, NatsAcker, NatsError};
 use serde_json::Value;
 use tokio::time::Instant;
 
 use crate::nats::fixture::{
     bind_with, connect, connection_settings, consumer_settings, pull_until, source,
 };
-use crate::support::{DEADLINE, Rig, RigPlan, ServerKind, small};
 
 #[tokio::test]
 async fn two_that_create_at_once_never_rewrite_each_other() {

@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use async_nats::Request;
-use serde_json::{Value, json};
-
-use crate::support::{
+use jetsink_harness::{
     Daemon, Rig, RigPlan, ServerKind, ensure, eventually, eventually_promptly, pace, small,
 };
+use serde_json::{Value, json};
 
 async fn change_created(rig: &mut Rig) {
     let before = rig.client.stream_info("SRC").await;
@@ -40,9 +39,7 @@ async fn a_running_daemon_goes_on_and_reports_no_loss() {
     let mut daemon = rig.daemon();
     daemon.ready().await;
     assert!(
-        !daemon
-            .log()
-            .contains("WARN jetsink::pipeline::stream_watch"),
+        !daemon.log().contains("WARN jetsink_pipeline::stream_watch"),
         "{}",
         daemon.log()
     );

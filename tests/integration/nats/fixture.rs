@@ -2,15 +2,15 @@
 
 use std::time::Duration;
 
-use jetsink::delivery::{Budget, Received, Source, SourceError};
-use jetsink::nats::{
-    BindMode, BindPlan, BoundConsumer, Connection, ConnectionSettings, ConsumerSettings,
-    IsolatingSource, NatsError, PullSettings, bind,
+use jetsink_delivery::{Budget, Received, Source, SourceError};
+use jetsink_harness::{DEADLINE, Server};
+use jetsink_jetstream::connection::ConnectionSettings;
+use jetsink_nats::{
+    BindMode, BindPlan, BoundConsumer, Connection, ConsumerSettings, IsolatingSource, NatsError,
+    PullSettings, bind,
 };
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
-
-use crate::support::{DEADLINE, Server};
 
 pub(crate) const PLENTY: Budget = Budget {
     messages: 10_000,

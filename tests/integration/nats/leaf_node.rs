@@ -1,15 +1,16 @@
 //! jetsink reaches JetStream through a leaf node, which closes its link at a message above `max_payload`.
 
 use async_nats::{ConnectOptions, HeaderMap};
-use jetsink::nats::{ApiError, ConnectionSettings, JetStreamApi, StreamReader};
+use jetsink_harness::{
+    Client, Daemon, RawClient, Rig, RigPlan, Sandbox, Server, ServerPlan, Settings, dlq,
+    eventually, free_port,
+};
+use jetsink_jetstream::connection::{ConnectionSettings, JetStreamApi};
+use jetsink_nats::{ApiError, StreamReader};
 use serde_json::json;
 use tempfile::TempDir;
 
 use crate::nats::fixture::{connect, connection_settings};
-use crate::support::{
-    Client, Daemon, RawClient, Rig, RigPlan, Sandbox, Server, ServerPlan, Settings, dlq,
-    eventually, free_port,
-};
 
 const MAX_PAYLOAD: usize = 65_536;
 const LINK_CLOSED: &str = "Leafnode connection closed";

@@ -1,13 +1,12 @@
 //! Messages from the server's MQTT gateway: tests the statements of docs/guides/mqtt.md with a real gateway.
 
 use async_nats::HeaderMap;
-use jetsink::message::envelope::subject_to_topic;
-use serde_json::{Value, json};
-
-use crate::support::{
+use jetsink_harness::{
     Client, Daemon, MqttClient, MqttPublish, Rig, RigPlan, Server, ServerPlan, Stored, ensure,
     eventually, whole_records,
 };
+use jetsink_message::envelope::subject_to_topic;
+use serde_json::{Value, json};
 
 /// Topics with unusual characters or empty levels.
 const TOPICS: [&str; 19] = [

@@ -5,16 +5,16 @@ use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::poll;
-use jetsink::base::reason::ReasonCode;
-use jetsink::delivery::{Budget, Source as _, SourceError};
+use jetsink_base::reason::ReasonCode;
+use jetsink_delivery::{Budget, Source as _, SourceError};
+use jetsink_harness::{
+    DEADLINE, RawClient, Rig, RigPlan, ServerKind, ensure, eventually, small, stays,
+};
 use serde_json::{Value, json};
 use tokio::task::consume_budget;
 use tokio::time::timeout;
 
 use crate::nats::fixture::{bound, pull_until, pull_until_it_ends, source, stream_sequences};
-use crate::support::{
-    DEADLINE, RawClient, Rig, RigPlan, ServerKind, ensure, eventually, small, stays,
-};
 
 #[tokio::test]
 async fn a_pull_whose_bytes_are_used_up_is_followed_at_once() {
@@ -153,7 +153,7 @@ async fn a_publishers_own_pin_id_is_data() {
     let daemon = rig.daemon();
     rig.sink_holds(&[sequence]).await;
     assert_eq!(
-        crate::support::records(&rig.sink())[0].json["headers"]["Nats-Pin-Id"],
+        jetsink_harness::records(&rig.sink())[0].json["headers"]["Nats-Pin-Id"],
         "mine"
     );
     daemon.stop().await;

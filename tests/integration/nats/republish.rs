@@ -1,9 +1,8 @@
 //! A stream that captures the `republish` of another one gets what jetsink publishes there. The server republishes every header,
 //! so a condition such as `Nats-Expected-Stream` would make it drop the message.
 
+use jetsink_harness::{Client, Daemon, RigPlan, dlq, ensure, eventually, oversized, small};
 use serde_json::{Value, json};
-
-use crate::support::{Client, Daemon, RigPlan, dlq, ensure, eventually, oversized, small};
 
 fn republish(prefix: &str) -> Value {
     json!({ "src": format!("{prefix}.>"), "dest": format!("audit.{prefix}.>") })

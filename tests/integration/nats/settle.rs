@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use async_nats::HeaderMap;
 use futures_util::poll;
-use jetsink::delivery::{
+use jetsink_delivery::{
     Acker as _, Confirm, ConsumerWatch as _, Received, Settled, Settlement, SourceError,
 };
-use jetsink::nats::{BindMode, BoundConsumer, ConnectionSettings, NatsAcker};
+use jetsink_harness::{DEADLINE, Proxy, Rig, RigPlan, ensure, eventually, small, stays};
+use jetsink_jetstream::connection::ConnectionSettings;
+use jetsink_nats::{BindMode, BoundConsumer, NatsAcker};
 use serde_json::{Value, json};
 use tokio::task::yield_now;
 use tokio::time::Instant;
@@ -16,7 +18,6 @@ use tokio::time::Instant;
 use crate::nats::fixture::{
     bind_with, bound, connect, connection_settings, consumer_settings, pull_until, source,
 };
-use crate::support::{DEADLINE, Proxy, Rig, RigPlan, ensure, eventually, small, stays};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -340,7 +341,7 @@ mod timing {
                     acker.extend(leases, Confirm::Last).await,
                     "the server confirms"
                 );
-                let pull = jetsink::delivery::Source::pull(
+                let pull = jetsink_delivery::Source::pull(
                     &mut redelivered_to_another,
                     crate::nats::fixture::PLENTY,
                 );

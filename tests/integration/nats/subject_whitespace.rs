@@ -1,7 +1,8 @@
 //! White space in a subject ends the connection only if the delivery has a header block.
 
+use jetsink_harness::{Daemon, RawClient, RigPlan};
+
 use crate::nats::unreadable_messages::isolated;
-use crate::support::{Daemon, RawClient, RigPlan};
 
 /// Without headers, the client splits the line of a delivery at spaces only.
 #[tokio::test]

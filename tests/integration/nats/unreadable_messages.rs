@@ -6,12 +6,11 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::StreamExt as _;
-use serde_json::Value;
-
-use crate::support::{
+use jetsink_harness::{
     Daemon, RawClient, Rig, RigPlan, ServerKind, Stored, ensure, eventually, eventually_promptly,
     holds_until, oversized, records, sequences, stays,
 };
+use serde_json::Value;
 
 const NOT_UTF8: &[u8] = b"NATS/1.0\r\nX: \xff\xfe\r\n\r\n";
 /// Header blocks that the client cannot read: each ends the connection at every delivery.

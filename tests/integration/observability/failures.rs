@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
+use jetsink_harness::{
+    Daemon, Endpoint, Rig, RigPlan, Settings, Tmpfs, eventually, oversized, pace, small, within,
+};
 use serde_json::{Value, json};
 
 use crate::dead_letters::max_deliver::take;
-use crate::support::{
-    Daemon, Endpoint, Rig, RigPlan, Settings, Tmpfs, eventually, oversized, pace, small, within,
-};
 
 const REASON: &str = "jetsink_not_ready";
 const WARNING: &str = "jetsink_warning";

@@ -4,9 +4,8 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use jetsink_harness::{Daemon, Rig, RigPlan, ensure, eventually, oversized, small, tool};
 use serde_json::{Value, json};
-
-use crate::support::{Daemon, Rig, RigPlan, ensure, eventually, oversized, small, tool};
 
 fn project() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).to_owned()

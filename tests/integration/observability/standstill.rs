@@ -1,10 +1,9 @@
 //! jetsink reports when messages wait and none arrives, although nothing has failed.
 
 use futures_util::StreamExt as _;
+use jetsink_harness::{DEADLINE, RigPlan, ensure, holds_until, small};
 use serde_json::json;
 use tokio::time::timeout;
-
-use crate::support::{DEADLINE, RigPlan, ensure, holds_until, small};
 
 #[tokio::test]
 async fn deliveries_that_somebody_else_keeps_are_named_until_they_are_settled() {

@@ -2,11 +2,10 @@
 
 use std::fs;
 
+use jetsink_harness::{Daemon, Rig, Tmpfs, ensure, eventually, oversized, small};
 use serde_json::Value;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-
-use crate::support::{Daemon, Rig, Tmpfs, ensure, eventually, oversized, small};
 
 #[tokio::test]
 async fn the_state_of_a_daemon_is_told_with_its_cause_and_its_remedy() {

@@ -4,15 +4,14 @@ use std::fs;
 use std::path::Path;
 use std::process::Stdio;
 
+use jetsink_harness::{
+    DEADLINE, Jetsink, Rig, Terminal, ensure, eventually, free_port, oversized, request, small,
+};
 use rustix::process::Signal;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::net::TcpListener;
 use tokio::process::Child;
 use tokio::time::timeout;
-
-use crate::support::{
-    DEADLINE, Jetsink, Rig, Terminal, ensure, eventually, free_port, oversized, request, small,
-};
 
 const LEAVE_FULL_SCREEN: &str = "\x1b[?1049l";
 const SHOW_CURSOR: &str = "\x1b[?25h";

@@ -1,9 +1,8 @@
 //! The trace of a producer stays visible: in the request to an HTTP endpoint, in the dead letter, and in the log.
 
 use async_nats::HeaderMap;
-
-use crate::servers::Collector;
-use crate::support::{Daemon, Endpoint, Rig, ensure, eventually, oversized, small};
+use jetsink_harness::servers::Collector;
+use jetsink_harness::{Daemon, Endpoint, Rig, ensure, eventually, oversized, small};
 
 #[tokio::test]
 async fn a_trace_leads_to_the_endpoint_and_to_the_dead_letter() {

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::support::{
+use jetsink_harness::{
     Daemon, Rig, RigPlan, ServerKind, ensure, eventually, holds_until, on_both, sequences,
 };
 

@@ -2,9 +2,8 @@
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
+use jetsink_harness::{Daemon, Endpoint, Rig, Settings, ensure, eventually};
 use serde_json::{Value, json};
-
-use crate::support::{Daemon, Endpoint, Rig, Settings, ensure, eventually};
 
 /// A durable that jetsink creates, and three orders for a webhook that responds with 500.
 struct Outage {

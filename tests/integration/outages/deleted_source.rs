@@ -1,10 +1,9 @@
 //! The stream or its durable vanishes while the daemon runs.
 
-use serde_json::{Value, json};
-
-use crate::support::{
+use jetsink_harness::{
     Daemon, Rig, RigPlan, ServerKind, ensure, eventually, holds_until, on_both, records, small,
 };
+use serde_json::{Value, json};
 
 /// While the durable is gone, the daemon is not ready. It does not create the durable, since a new one would start from the
 /// beginning. When an operator has created stream and durable again, the daemon binds the durable and continues.

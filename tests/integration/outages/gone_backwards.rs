@@ -1,11 +1,10 @@
 //! The stream has lost messages that its durable has delivered, or the durable its position.
 
-use serde_json::Value;
-
-use crate::support::shell::assert_ended;
-use crate::support::{
+use jetsink_harness::shell::assert_ended;
+use jetsink_harness::{
     Daemon, RigPlan, Sandbox, ServerKind, ensure, eventually, holds_until, records, small,
 };
+use serde_json::Value;
 
 /// Only the old server leaves the durable ahead.
 #[tokio::test]

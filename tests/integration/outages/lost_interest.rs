@@ -1,8 +1,7 @@
 //! The durable of an interest stream is deleted while the daemon runs.
 
+use jetsink_harness::{Daemon, Jetsink, Rig, RigPlan, ServerKind, ensure, eventually, on_both};
 use serde_json::{Value, json};
-
-use crate::support::{Daemon, Jetsink, Rig, RigPlan, ServerKind, ensure, eventually, on_both};
 
 async fn daemon_without_durable(
     kind: ServerKind,

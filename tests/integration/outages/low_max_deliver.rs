@@ -1,11 +1,10 @@
 //! A durable with a low `max_deliver`: failures that the messages did not cause must cost none of them.
 
-use tokio_util::sync::CancellationToken;
-
-use crate::support::{
+use jetsink_harness::{
     Client, Daemon, Rig, RigPlan, Settings, ensure, eventually, eventually_promptly, sequences,
     small,
 };
+use tokio_util::sync::CancellationToken;
 
 /// Publishes until `stop` is cancelled.
 async fn publish_on(client: &Client, stop: &CancellationToken) -> Vec<u64> {

@@ -4,12 +4,11 @@
 
 use std::fs;
 
-use rustix::process::Signal;
-use serde_json::Value;
-
-use crate::support::{
+use jetsink_harness::{
     Daemon, RawClient, Rig, RigPlan, Tmpfs, ensure, eventually, records, sequences, small,
 };
+use rustix::process::Signal;
+use serde_json::Value;
 
 /// Starts a daemon whose batches wait in memory for five seconds before the sink writes them.
 async fn lingering(rig: &Rig) -> Daemon {

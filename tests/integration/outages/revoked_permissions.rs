@@ -4,7 +4,7 @@
 use std::fs;
 use std::time::Duration;
 
-use crate::support::{
+use jetsink_harness::{
     Daemon, Rig, RigPlan, ServerKind, ensure, eventually, holds_until, on_both, pace, small,
 };
 

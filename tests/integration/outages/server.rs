@@ -1,19 +1,21 @@
 //! A server that is killed forgets the last deliveries and acknowledgements.
 
-use crate::dead_letters::max_deliver::{advisories_done, make_advisories, take};
-use crate::support::{Daemon, RigPlan, ensure, eventually, small};
 use std::collections::BTreeSet;
+
+use jetsink_harness::{Daemon, RigPlan, ensure, eventually, small};
+
+use crate::dead_letters::max_deliver::{advisories_done, make_advisories, take};
 
 #[tokio::test]
 async fn the_old_server_serves_as_well() {
     let mut plan = RigPlan::redelivering();
-    plan.server.kind = crate::support::ServerKind::Old;
+    plan.server.kind = jetsink_harness::ServerKind::Old;
     let mut rig = plan.start().await;
     let mut daemon = Daemon::start(&rig.settings_for_small(), &[]);
     daemon.ready().await;
     rig.client.publish_many("src.a", small(200)).await;
     rig.client
-        .publish_many("src.bad", crate::support::oversized(2))
+        .publish_many("src.bad", jetsink_harness::oversized(2))
         .await;
     rig.drained().await;
     rig.server.kill();
@@ -22,7 +24,7 @@ async fn the_old_server_serves_as_well() {
     rig.drained().await;
     daemon.ready().await;
     daemon.stop().await;
-    let found = crate::support::sequences(&rig.sink());
+    let found = jetsink_harness::sequences(&rig.sink());
     assert_eq!(found, (1..=200).chain(203..=402).collect::<Vec<_>>());
     assert_eq!(rig.dead_letters().await, [201, 202]);
 }

@@ -3,12 +3,11 @@
 use std::fs;
 use std::time::Duration;
 
-use tokio::time::Instant;
-
-use crate::support::{
+use jetsink_harness::{
     Daemon, Rig, RigPlan, Tmpfs, Trace, ensure, eventually_promptly, holds_until, sequences, small,
     stays, whole_records,
 };
+use tokio::time::Instant;
 
 /// The ack wait of [`RigPlan::redelivering`].
 const ACK_WAIT: Duration = Duration::from_secs(2);

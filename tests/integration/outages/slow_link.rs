@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::support::{
+use jetsink_harness::{
     Daemon, Proxy, Rig, RigPlan, ServerKind, ensure, eventually_promptly, holds_until, on_both,
     pace, sequences,
 };

@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
+use jetsink_harness::{Daemon, Proxy, Rig, RigPlan, Trace, on_both, pace, small};
 use serde_json::json;
 use tokio::time::Instant;
-
-use crate::support::{Daemon, Proxy, Rig, RigPlan, Trace, on_both, pace, small};
 
 #[tokio::test]
 async fn a_server_that_stands_still_is_told_although_the_connection_is_there() {

@@ -1,10 +1,10 @@
 //! The commands with a configuration that has partitions.
 
+use jetsink_harness::audit::{audit, counts, edit_records, finds_and_repairs};
+use jetsink_harness::{CommandOutput, Daemon, Rig, RigPlan, Settings, records};
 use serde_json::{Value, json};
 
 use super::{KEYS, daemon, publish, rig, run_command, settings, settled, stream};
-use crate::support::audit::{audit, counts, edit_records, finds_and_repairs};
-use crate::support::{CommandOutput, Daemon, Rig, RigPlan, Settings, records};
 
 #[track_caller]
 fn says(ran: &CommandOutput, code: i32, texts: &[&str]) {

@@ -1,9 +1,9 @@
 //! The stream has, or had, another number of partitions than the daemons.
 
+use jetsink_harness::RigPlan;
 use serde_json::{Value, json};
 
 use super::{daemon, publish, rig, run_command, settings, settled, stream};
-use crate::support::RigPlan;
 
 fn interest(count: u32) -> Value {
     let mut config = stream(count);

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
+use jetsink_harness::{Daemon, Endpoint, ensure, eventually, eventually_promptly, records};
 use rustix::process::Signal;
 use serde_json::Value;
 use tokio::time::Instant;
 
 use super::{daemon, has_roles, publish, rig, settings, settled, status};
-use crate::support::{Daemon, Endpoint, ensure, eventually, eventually_promptly, records};
 
 /// A daemon renews its pin after a third of this time, so the pin outlasts a stall of four seconds.
 const PRIORITY_TIMEOUT: &str = "7s";

@@ -1,7 +1,8 @@
 //! A message that ends the client is found among the messages of its partition.
 
+use jetsink_harness::{RawClient, sequences};
+
 use super::{daemon, publish, rig, settings, settled};
-use crate::support::{RawClient, sequences};
 
 #[tokio::test]
 async fn a_malformed_message_gets_a_dead_letter_and_the_others_are_stored() {

@@ -6,9 +6,8 @@ mod failover;
 mod malformed;
 mod reload;
 
+use jetsink_harness::{CommandOutput, Daemon, Jetsink, Rig, RigPlan, Settings, ensure, eventually};
 use serde_json::{Value, json};
-
-use crate::support::{CommandOutput, Daemon, Jetsink, Rig, RigPlan, Settings, ensure, eventually};
 
 /// How many subjects [`publish`] uses. They are spread over all partitions.
 const KEYS: usize = 24;

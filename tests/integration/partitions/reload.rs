@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
+use jetsink_harness::sequences;
 use rustix::process::Signal;
 
 use super::{daemon, has_roles, publish, rig, settings, settled, status};
-use crate::support::sequences;
 
 fn stored(directory: &Path) -> Vec<u64> {
     let mut all = ["0", "1"]

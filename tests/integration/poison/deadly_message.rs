@@ -1,6 +1,6 @@
 //! A message that kills every daemon that reads it.
 
-use crate::support::{Daemon, Rig, RigPlan, ServerKind, Settings, eventually, on_both};
+use jetsink_harness::{Daemon, Rig, RigPlan, ServerKind, Settings, eventually, on_both};
 use tokio_util::sync::CancellationToken;
 
 /// Runs one daemon after the other until one has dead-lettered the deadly message. Returns that daemon.

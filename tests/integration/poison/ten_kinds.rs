@@ -7,13 +7,12 @@ use std::sync::LazyLock;
 
 use async_nats::HeaderMap;
 use futures_util::StreamExt as _;
-use serde_json::{Value, json};
-use tokio::time::timeout;
-
-use crate::support::{
+use jetsink_harness::{
     DEADLINE, Daemon, RawClient, Rig, RigPlan, Settings, ensure, eventually, eventually_promptly,
     number_from_env, oversized, small,
 };
+use serde_json::{Value, json};
+use tokio::time::timeout;
 
 /// The server gives up on a message after this many deliveries. The `crash_limit` of the daemon is lower.
 const MAX_DELIVER: u64 = 12;

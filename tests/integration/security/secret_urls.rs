@@ -2,10 +2,9 @@
 
 use std::fs;
 
+use jetsink_harness::servers::{Clickhouse, Postgres};
+use jetsink_harness::{Daemon, Endpoint, Rig, RigPlan, Settings, eventually};
 use serde_json::json;
-
-use crate::servers::{Clickhouse, Postgres};
-use crate::support::{Daemon, Endpoint, Rig, RigPlan, Settings, eventually};
 
 fn settings(rig: &Rig, sink: &str, key: &str, value: &str) -> Settings {
     let mut settings = rig.settings();

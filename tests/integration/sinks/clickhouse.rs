@@ -2,16 +2,17 @@
 
 use std::sync::Arc;
 
-use jetsink::delivery::Sink;
-use jetsink::disposition::Fault;
-use jetsink::message::envelope::{Envelope, SourceNames};
-use jetsink::sinks::clickhouse::ClickhouseSettings;
-use jetsink::sinks::{OpenError, SinkSettings as _};
-use jetsink::testing::conformance::{self, Rig, large_message, message, messages, write_now};
+use jetsink_conformance::{self as conformance, Rig, write_now};
+use jetsink_delivery::Sink;
+use jetsink_disposition::Fault;
+use jetsink_harness::servers::Clickhouse;
+use jetsink_message::envelope::{Envelope, SourceNames};
+use jetsink_sinks_clickhouse::ClickhouseSettings;
+use jetsink_sinks_contract::{OpenError, SinkSettings as _};
+use jetsink_sinks_kit::conformance::{large_message, message, messages};
+use jetsink_sinks_table::Sql;
 
-use crate::servers::Clickhouse;
-
-fn settings(url: &str, settings: &str) -> ClickhouseSettings {
+fn settings(url: &str, settings: &str) -> Sql<ClickhouseSettings> {
     toml::from_str(&format!("url = {url:?}\n{settings}")).unwrap()
 }
 

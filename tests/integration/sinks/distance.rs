@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use jetsink::config::{Environment, load};
-use jetsink::delivery::BacklogStrategy::{LargeBatches, Ordinary, Window};
+use jetsink_config::{Environment, load};
+use jetsink_delivery::BacklogStrategy::{LargeBatches, Ordinary, Window};
+use jetsink_harness::audit::store;
+use jetsink_harness::servers::{Mysql, Postgres};
+use jetsink_harness::{Daemon, Endpoint, Proxy, RigPlan, Settings, ensure, eventually, small};
 
 use crate::guides::table_recipes::database::Database;
-use crate::servers::{Mysql, Postgres};
-use crate::support::audit::store;
-use crate::support::{Daemon, Endpoint, Proxy, RigPlan, Settings, ensure, eventually, small};
 
 const ORDERS: &str = "[sink.postgres]\ntable = 'orders'";
 
@@ -59,7 +59,7 @@ fn the_values_of_the_settings_decide_what_grows_and_how_far() {
             "nats.servers = ['127.0.0.1:1']\nconsumer.stream = 'SRC'\nconsumer.durable = 'w'";
         std::fs::write(&path, format!("{source}\n{sink}\n{more}")).unwrap();
         let loaded = load(&path, &Environment::default()).unwrap();
-        let delivery = loaded.settings.delivery();
+        let delivery = &loaded.settings.delivery;
         assert_eq!(
             (delivery.backlog_strategy, delivery.batch_size),
             expected,

@@ -4,17 +4,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use jetsink::delivery::{Sink, TurnQueue};
-use jetsink::disposition::Fault;
-use jetsink::message::envelope::{Envelope, SourceNames};
-use jetsink::sinks::SinkTable;
-use jetsink::testing::conformance::{message, messages, write_now, write_with};
+use jetsink_conformance::{write_now, write_with};
+use jetsink_delivery::{Sink, TurnQueue};
+use jetsink_disposition::Fault;
+use jetsink_harness::audit::store;
+use jetsink_harness::servers::{Mysql, Pooler, Postgres};
+use jetsink_harness::{Proxy, Rig, RigPlan, Settings};
+use jetsink_message::envelope::{Envelope, SourceNames};
+use jetsink_sinks::SinkTable;
+use jetsink_sinks_kit::conformance::{message, messages};
 use serde_json::{Value, json};
 
 use crate::guides::table_recipes::database::Database;
-use crate::servers::{Mysql, Pooler, Postgres};
-use crate::support::audit::store;
-use crate::support::{Proxy, Rig, RigPlan, Settings};
 
 const IDENTITY: &str = "stream text, stream_sequence bigint, timestamp timestamptz, UNIQUE (stream, stream_sequence, timestamp)";
 const NUMBERS: &str = "[sink.postgres]\ntable = 't'\ncolumns.n = 'payload.n'";

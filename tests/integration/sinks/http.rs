@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
-use jetsink::delivery::Sink;
-use jetsink::disposition::Fault;
-use jetsink::message::envelope::{Envelope, SourceNames};
-use jetsink::sinks::SinkSettings as _;
-use jetsink::sinks::http::HttpSettings;
-use jetsink::testing::conformance::{self, Rig, large_message, message, messages, write_now};
+use jetsink_conformance::{self as conformance, Rig, write_now};
+use jetsink_delivery::Sink;
+use jetsink_disposition::Fault;
+use jetsink_harness::{Endpoint, Request};
+use jetsink_message::envelope::{Envelope, SourceNames};
+use jetsink_sinks_contract::SinkSettings as _;
+use jetsink_sinks_http::HttpSettings;
+use jetsink_sinks_kit::conformance::{large_message, message, messages};
 use serde_json::Value;
-
-use crate::support::{Endpoint, Request};
 
 pub(crate) async fn open(url: &str, settings: &str) -> Arc<dyn Sink> {
     let settings: HttpSettings = toml::from_str(&format!("url = {url:?}\n{settings}")).unwrap();

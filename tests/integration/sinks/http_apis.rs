@@ -7,15 +7,15 @@ use std::time::Duration;
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
 use hmac::{Hmac, Mac as _};
-use jetsink::config::{Environment, load};
+use jetsink_config::{Environment, load};
+use jetsink_harness::audit::store;
+use jetsink_harness::{
+    Daemon, Endpoint, Request, Rig, RigPlan, Settings, ensure, eventually_promptly, jetsink,
+};
 use serde_json::{Value, json};
 use sha2::Sha256;
 
 use crate::guides::blocks;
-use crate::support::audit::store;
-use crate::support::{
-    Daemon, Endpoint, Request, Rig, RigPlan, Settings, ensure, eventually_promptly, jetsink,
-};
 
 const PAGE: &str = include_str!("../../../docs/guides/http-sink.md");
 
@@ -219,11 +219,10 @@ fn urls_keep_their_order_only_for_put_and_patch_without_another_choice() {
         std::fs::write(&file, Settings::parse(base).set(key, value.clone()).text()).unwrap();
         let loaded = load(file.path(), &Environment::default()).unwrap();
         assert_eq!(
-            loaded.settings.delivery().keeps_key_order,
-            expected,
+            loaded.settings.delivery.keeps_key_order, expected,
             "{key} = {value}"
         );
-        let shown = loaded.to_toml();
+        let shown = loaded.effective.to_toml();
         let is_written = shown.contains("\norder = \"any\"");
         assert_eq!(is_written, value.as_str() == Some("any"), "{shown}");
     }

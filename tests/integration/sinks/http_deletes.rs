@@ -5,15 +5,15 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use axum::http::{Method, StatusCode};
 use axum::response::IntoResponse as _;
+use jetsink_harness::audit::store;
+use jetsink_harness::shell::Shell;
+use jetsink_harness::{
+    Daemon, Endpoint, Rig, RigPlan, ServerKind, Settings, ensure, eventually, jetsink,
+};
 use rustix::process::Signal;
 use serde_json::json;
 
 use super::http_apis::{recipe, settings};
-use crate::support::audit::store;
-use crate::support::shell::Shell;
-use crate::support::{
-    Daemon, Endpoint, Rig, RigPlan, ServerKind, Settings, ensure, eventually, jetsink,
-};
 
 #[derive(Default)]
 struct Documents {

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
+use jetsink_harness::audit::store;
+use jetsink_harness::{Endpoint, Rig, RigPlan};
 use parking_lot::Mutex;
 use serde_json::Value;
 
 use super::http_apis::{recipe, settings};
-use crate::support::audit::store;
-use crate::support::{Endpoint, Rig, RigPlan};
 
 /// A test cannot backdate messages, so a line's number stands for its time.
 const LINES_PER_HOUR: u64 = 360;

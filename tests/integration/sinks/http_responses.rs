@@ -7,10 +7,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use async_nats::HeaderMap;
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
+use jetsink_harness::audit::store;
+use jetsink_harness::{Daemon, Endpoint, Request, Rig, ensure, eventually, jetsink};
 
 use super::http_apis::settings;
-use crate::support::audit::store;
-use crate::support::{Daemon, Endpoint, Request, Rig, ensure, eventually, jetsink};
 
 const HOOK: &str = "sink.http.url = 'https://example.com'";
 

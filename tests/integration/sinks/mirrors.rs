@@ -14,12 +14,12 @@ use std::sync::{Arc, Mutex};
 
 use axum::http::{Method, StatusCode};
 use axum::response::IntoResponse as _;
-use jetsink::disposition::Rng;
+use jetsink_base::backoff::Rng;
+use jetsink_harness::{Daemon, Endpoint, Rig, RigPlan, Settings, ensure, eventually, jetsink};
 use serde_json::{Value, json};
 
 use super::exec::command_sink::with_script;
 use super::http_apis::settings;
-use crate::support::{Daemon, Endpoint, Rig, RigPlan, Settings, ensure, eventually, jetsink};
 
 const KEYS: u64 = 20;
 

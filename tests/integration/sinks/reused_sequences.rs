@@ -5,15 +5,15 @@
 #![allow(clippy::future_not_send, reason = "each test has a thread of its own")]
 
 use async_nats::ConnectOptions;
-use serde_json::json;
-use tempfile::TempDir;
-
-use crate::servers::{Bucket, Isolation, KafkaClient};
-use crate::sinks::elasticsearch::api::Api;
-use crate::support::{
+use jetsink_harness::servers::{Bucket, Isolation, KafkaClient};
+use jetsink_harness::{
     Client, Daemon, Rig, RigPlan, Server, ServerPlan, Settings, ensure, eventually, small,
     whole_records,
 };
+use serde_json::json;
+use tempfile::TempDir;
+
+use crate::sinks::elasticsearch::api::Api;
 
 /// Copies the store of the server, which then runs again.
 pub(super) async fn snapshot(rig: &mut Rig) -> TempDir {
@@ -79,7 +79,7 @@ async fn new_messages_with_old_sequences_reach_the_files_sink() {
     let folder = tempfile::tempdir().unwrap();
     let directory = folder.path().join("sink");
     let sink = format!("sink = {{ type = 'files', files.directory = {directory:?} }}");
-    let stored = async || crate::support::audit::files_below(&directory).len();
+    let stored = async || jetsink_harness::audit::files_below(&directory).len();
     each_new_message_arrives(&Settings::parse(&sink), stored).await;
 }
 

@@ -1,10 +1,11 @@
 //! Inserts that exceed the server's statement timeout.
 
-use jetsink::disposition::Fault;
-use jetsink::testing::conformance::{message, write_now};
+use jetsink_conformance::write_now;
+use jetsink_disposition::Fault;
+use jetsink_harness::servers::{Mysql, Postgres, postgres};
+use jetsink_sinks_kit::conformance::message;
 
 use crate::guides::table_recipes::database::{Database, write_all};
-use crate::servers::{Mysql, Postgres, postgres};
 
 const ORDERS: &str = "[sink.postgres]\ntable = 'orders'";
 const COUNT: &str = "SELECT count(*) FROM orders";

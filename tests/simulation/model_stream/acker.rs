@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use jetsink_delivery::{Acker, BoxFuture, Confirm, Lease, Settled, Settlement, SettlementKind};
+use jetsink_doubles::Step;
 use tokio::time::Instant;
 
 use super::durable::Durable;
 use super::state::{Command, State, Verb};
 use super::{ConnectionId, ModelServer};
-use crate::delivery::{Acker, BoxFuture, Confirm, Lease, Settled, Settlement, SettlementKind};
-use crate::testing::journal::Step;
 
 /// How long the client waits for a confirmation.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(1);

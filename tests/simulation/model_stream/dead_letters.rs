@@ -4,14 +4,16 @@ use std::collections::HashMap;
 use std::num::NonZeroU64;
 use std::time::Duration;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_base::reason::ReasonCode;
+use jetsink_delivery::{
+    BoxFuture, DeadLetterError, DeadLetterPublisher, PublishReceipt, Rejection,
+};
+use jetsink_doubles::Step;
+use jetsink_message::envelope::{Envelope, Identity};
 use tokio::time::Instant;
 
 use super::{ConnectionId, ModelServer, State};
-use crate::base::clock::Timestamp;
-use crate::base::reason::ReasonCode;
-use crate::delivery::{BoxFuture, DeadLetterError, DeadLetterPublisher, PublishReceipt, Rejection};
-use crate::message::envelope::{Envelope, Identity};
-use crate::testing::journal::Step;
 
 /// Deadline of one confirmation.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -20,7 +22,7 @@ const DEDUP_WINDOW: Duration = Duration::from_secs(120);
 
 /// What the dead-letter stream does with a publish.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum DeadLetterConduct {
+pub(crate) enum DeadLetterConduct {
     /// Stores and confirms.
     #[default]
     Works,
@@ -46,13 +48,13 @@ impl DeadLetterConduct {
 
 /// A stored dead letter.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DeadLetter {
+pub(crate) struct DeadLetter {
     /// The message.
-    pub identity: Identity,
+    pub(crate) identity: Identity,
     /// The reason code of the dead letter.
-    pub reason: ReasonCode,
+    pub(crate) reason: ReasonCode,
     /// How often the message had been delivered.
-    pub delivery_count: u64,
+    pub(crate) delivery_count: u64,
 }
 
 #[derive(Debug, Default)]

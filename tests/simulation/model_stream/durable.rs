@@ -6,31 +6,31 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use jetsink_delivery::ConsumerFacts;
+use jetsink_message::envelope::Incarnation;
 use tokio::time::Instant;
 
 use super::ConnectionId;
 use super::stream::Stream;
-use crate::delivery::ConsumerFacts;
-use crate::message::envelope::Incarnation;
 
 /// A durable's configuration.
 #[derive(Clone, Debug)]
-pub struct DurableConfig {
+pub(crate) struct DurableConfig {
     /// The name of the durable.
-    pub name: String,
+    pub(crate) name: String,
     /// How long the server waits for an acknowledgement before it delivers a message again.
-    pub ack_wait: Duration,
+    pub(crate) ack_wait: Duration,
     /// How often one message is delivered; `None` = without limit.
-    pub max_deliver: Option<u64>,
+    pub(crate) max_deliver: Option<u64>,
     /// When this many deliveries are not settled, the server sends no new message.
-    pub max_ack_pending: usize,
+    pub(crate) max_ack_pending: usize,
     /// A restarted server forgets what was settled and delivered in its last 20 ms.
-    pub forgetful: bool,
+    pub(crate) forgetful: bool,
     /// For a replicated durable, how long each delivery waits for a quorum. The status that ends a
     /// pull before its expiry does not wait, and overtakes them.
-    pub quorum_latency: Option<Duration>,
+    pub(crate) quorum_latency: Option<Duration>,
     /// The most messages of one pull from a replicated durable.
-    pub max_batch: usize,
+    pub(crate) max_batch: usize,
 }
 
 impl Default for DurableConfig {

@@ -5,6 +5,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_delivery::{Acker, ConsumerWatch, DeadLetterPublisher, Source};
+use jetsink_message::envelope::Incarnation;
+use jetsink_nats::{OpenPulls, PullLimits};
 use tokio::time::Instant;
 
 use super::acker::ModelAcker;
@@ -12,9 +15,6 @@ use super::dead_letters::ModelPublisher;
 use super::source::{ModelSource, ModelWatch};
 use super::state::{Link, State};
 use super::{ConnectionId, ModelServer};
-use crate::delivery::{Acker, ConsumerWatch, DeadLetterPublisher, Source};
-use crate::message::envelope::Incarnation;
-use crate::nats::{OpenPulls, PullLimits};
 
 const fn pull_limits(messages: usize) -> PullLimits {
     PullLimits {
@@ -27,7 +27,7 @@ const fn pull_limits(messages: usize) -> PullLimits {
 
 /// One daemon's connection to the server.
 #[derive(Clone, Debug)]
-pub struct ModelConnection {
+pub(crate) struct ModelConnection {
     server: ModelServer,
     id: ConnectionId,
     expires: Duration,
@@ -44,36 +44,36 @@ impl ModelConnection {
 
     /// The number of this connection.
     #[must_use]
-    pub const fn id(&self) -> ConnectionId {
+    pub(crate) const fn id(&self) -> ConnectionId {
         self.id
     }
 
     /// The port from which the daemon pulls messages.
     #[must_use]
-    pub fn source(&self) -> Box<dyn Source> {
+    pub(crate) fn source(&self) -> Box<dyn Source> {
         Box::new(ModelSource::new(self.server.clone(), self.id, self.expires))
     }
 
     /// The port through which the daemon settles messages.
     #[must_use]
-    pub fn acker(&self) -> Arc<dyn Acker> {
+    pub(crate) fn acker(&self) -> Arc<dyn Acker> {
         Arc::new(ModelAcker::new(self.server.clone(), self.id))
     }
 
     /// The port through which the daemon reads the state of the durable.
     #[must_use]
-    pub fn watch(&self) -> Arc<dyn ConsumerWatch> {
+    pub(crate) fn watch(&self) -> Arc<dyn ConsumerWatch> {
         Arc::new(ModelWatch::new(self.server.clone(), self.id))
     }
 
     /// The port through which the daemon publishes dead letters.
     #[must_use]
-    pub fn publisher(&self) -> Arc<dyn DeadLetterPublisher> {
+    pub(crate) fn publisher(&self) -> Arc<dyn DeadLetterPublisher> {
         Arc::new(ModelPublisher::new(self.server.clone(), self.id))
     }
 
     /// Kills the daemon: nothing that it tries has an effect any more, and all its ports hang.
-    pub fn kill(&self) {
+    pub(crate) fn kill(&self) {
         self.server.with(|state, now| {
             state.hang_up(self.id, now);
             if let Some(link) = state.links.get_mut(&self.id) {
@@ -84,25 +84,18 @@ impl ModelConnection {
         });
     }
 
-    /// Whether the daemon was not killed.
-    #[must_use]
-    pub fn is_alive(&self) -> bool {
-        self.server
-            .without_waking(|state, _| state.links.get(&self.id).is_some_and(|link| link.alive))
-    }
-
     /// Cuts the connection. Data that has arrived stays, data on its way is lost.
-    pub fn disconnect(&self) {
+    pub(crate) fn disconnect(&self) {
         self.server.with(|state, now| state.hang_up(self.id, now));
     }
 
     /// The connection works again, and the client sends the settlements that it has kept.
-    pub fn reconnect(&self) {
+    pub(crate) fn reconnect(&self) {
         self.server.with(|state, now| state.pick_up(self.id, now));
     }
 
     /// The daemon makes a new connection and binds the durable as it is now. Its ports use the new connection.
-    pub fn renew(&self) {
+    pub(crate) fn renew(&self) {
         self.server.with(|state, now| {
             state.hang_up(self.id, now);
             let bound = state
@@ -118,7 +111,7 @@ impl ModelConnection {
     }
 
     /// The client stops because of a message that it cannot read. Only a new connection helps.
-    pub fn break_client(&self) {
+    pub(crate) fn break_client(&self) {
         self.server.with(|state, now| {
             state.hang_up(self.id, now);
             if let Some(link) = state.links.get_mut(&self.id) {

@@ -16,41 +16,39 @@ mod stream;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_doubles::{Journal, ModelClock};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-pub use dead_letters::{DeadLetter, DeadLetterConduct};
-pub use durable::DurableConfig;
-pub use link::ModelConnection;
-pub use operator::Snapshot;
-pub use stream::{Retention, StreamConfig};
-
-use super::clock::ModelClock;
-use super::journal::Journal;
+pub(crate) use dead_letters::{DeadLetter, DeadLetterConduct};
+pub(crate) use durable::DurableConfig;
+pub(crate) use link::ModelConnection;
+pub(crate) use operator::Snapshot;
 use state::State;
+pub(crate) use stream::{Retention, StreamConfig};
 
 /// Identifies the connection of one daemon to the model server. The [`Journal`] uses the same number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct ConnectionId(pub u32);
+pub(crate) struct ConnectionId(pub(crate) u32);
 
 /// Delays and losses of the network.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Network {
+pub(crate) struct Network {
     /// How long data takes from the server to a daemon.
-    pub delivery_latency: Duration,
+    pub(crate) delivery_latency: Duration,
     /// How long data takes from a daemon to the server.
-    pub settlement_latency: Duration,
+    pub(crate) settlement_latency: Duration,
     /// Share of settle calls that arrive only in part: all settlements after a random one are lost.
-    pub lost_settlements: f64,
+    pub(crate) lost_settlements: f64,
     /// Share of settle calls that arrive, but whose confirmation is lost.
-    pub lost_confirmations: f64,
+    pub(crate) lost_confirmations: f64,
     /// Share of deliveries that are sent and never arrive.
-    pub lost_deliveries: f64,
+    pub(crate) lost_deliveries: f64,
     /// Share of deliveries that arrive late, with all that follow them.
-    pub late_deliveries: f64,
+    pub(crate) late_deliveries: f64,
     /// The longest delay of a late delivery.
-    pub lateness: Duration,
+    pub(crate) lateness: Duration,
 }
 
 impl Default for Network {
@@ -69,7 +67,7 @@ impl Default for Network {
 
 /// The server. Clones are the same server.
 #[derive(Clone, Debug)]
-pub struct ModelServer {
+pub(crate) struct ModelServer {
     state: Arc<Mutex<State>>,
     changed: Arc<Notify>,
     journal: Journal,
@@ -79,7 +77,7 @@ pub struct ModelServer {
 impl ModelServer {
     /// A server with an empty stream and a new durable. `seed` decides what the network loses.
     #[must_use]
-    pub fn new(stream: StreamConfig, durable: DurableConfig, seed: u64) -> Self {
+    pub(crate) fn new(stream: StreamConfig, durable: DurableConfig, seed: u64) -> Self {
         let journal = Journal::open();
         let clock = ModelClock::start();
         let state = State::new(stream, durable, seed, clock, journal.clone());
@@ -93,19 +91,19 @@ impl ModelServer {
 
     /// The events so far.
     #[must_use]
-    pub const fn journal(&self) -> &Journal {
+    pub(crate) const fn journal(&self) -> &Journal {
         &self.journal
     }
 
     /// The wall clock that stamps its messages.
     #[must_use]
-    pub const fn clock(&self) -> ModelClock {
+    pub(crate) const fn clock(&self) -> ModelClock {
         self.clock
     }
 
     /// A new connection of a new daemon, bound to the durable as it is now. A pull stays open for `expires`.
     #[must_use]
-    pub fn connect(&self, expires: Duration) -> ModelConnection {
+    pub(crate) fn connect(&self, expires: Duration) -> ModelConnection {
         let id = self.with(State::add_link);
         ModelConnection::new(self.clone(), id, expires)
     }

@@ -2,6 +2,9 @@
 //! server.
 
 use bytes::Bytes;
+use jetsink_delivery::ConsumerFacts;
+use jetsink_doubles::Step;
+use jetsink_message::envelope::{Headers, Identity, Incarnation};
 use tokio::time::Instant;
 
 use super::dead_letters::{DeadLetter, DeadLetterConduct};
@@ -9,20 +12,17 @@ use super::durable::Durable;
 use super::state::{Frame, State};
 use super::stream::{Retention, StoredMessage, Stream};
 use super::{ConnectionId, ModelServer, Network};
-use crate::delivery::ConsumerFacts;
-use crate::message::envelope::{Headers, Identity, Incarnation};
-use crate::testing::journal::Step;
 
 /// A copy of the stream and its durable, to which an operator can roll back.
 #[derive(Clone, Debug)]
-pub struct Snapshot {
+pub(crate) struct Snapshot {
     stream: Option<Stream>,
     durable: Option<Durable>,
 }
 
 impl ModelServer {
     /// Publishes one message. `None` when there is no stream.
-    pub fn publish(
+    pub(crate) fn publish(
         &self,
         subject: &str,
         headers: Headers,
@@ -48,36 +48,36 @@ impl ModelServer {
     }
 
     /// Changes what the network does.
-    pub fn set_network(&self, network: Network) {
+    pub(crate) fn set_network(&self, network: Network) {
         self.with(|state, _| state.network = network);
     }
 
     /// Changes what the dead-letter stream does.
-    pub fn set_dead_letters(&self, conduct: DeadLetterConduct) {
+    pub(crate) fn set_dead_letters(&self, conduct: DeadLetterConduct) {
         self.with(|state, _| state.dead_letters.conduct = conduct);
     }
 
     /// The dead letters that are stored.
     #[must_use]
-    pub fn dead_letters(&self) -> Vec<DeadLetter> {
+    pub(crate) fn dead_letters(&self) -> Vec<DeadLetter> {
         self.without_waking(|state, _| state.dead_letters.letters.clone())
     }
 
     /// How often a dead letter was published, also if the stream refused it.
     #[must_use]
-    pub fn dead_letter_tries(&self) -> u64 {
+    pub(crate) fn dead_letter_tries(&self) -> u64 {
         self.without_waking(|state, _| state.dead_letters.tries)
     }
 
     /// The state of the durable, as the server reports it; `None` if the durable does not exist.
     #[must_use]
-    pub fn facts(&self) -> Option<ConsumerFacts> {
+    pub(crate) fn facts(&self) -> Option<ConsumerFacts> {
         self.without_waking(|state, _| Some(state.durable.as_ref()?.facts(state.stream.as_ref()?)))
     }
 
     /// The number of undelivered and unsettled messages. This is far cheaper than [`Self::facts`].
     #[must_use]
-    pub fn backlog(&self) -> Option<u64> {
+    pub(crate) fn backlog(&self) -> Option<u64> {
         self.without_waking(|state, _| {
             Some(state.durable.as_ref()?.backlog(state.stream.as_ref()?))
         })
@@ -85,13 +85,13 @@ impl ModelServer {
 
     /// The messages the stream keeps.
     #[must_use]
-    pub fn kept(&self) -> Vec<Identity> {
+    pub(crate) fn kept(&self) -> Vec<Identity> {
         self.without_waking(|state, _| state.stream.iter().flat_map(Stream::identities).collect())
     }
 
     /// How many unsettled messages the server has last delivered on this connection.
     #[must_use]
-    pub fn held_by(&self, id: ConnectionId) -> usize {
+    pub(crate) fn held_by(&self, id: ConnectionId) -> usize {
         self.without_waking(|state, _| {
             state
                 .durable
@@ -102,7 +102,7 @@ impl ModelServer {
 
     /// Deliveries that have left the server and have not arrived at a daemon.
     #[must_use]
-    pub fn under_way(&self) -> usize {
+    pub(crate) fn under_way(&self) -> usize {
         self.without_waking(|state, _| {
             let frames = state
                 .links
@@ -117,12 +117,12 @@ impl ModelServer {
 
     /// Sequences that are delivered and unsettled.
     #[must_use]
-    pub fn unsettled(&self) -> Vec<u64> {
+    pub(crate) fn unsettled(&self) -> Vec<u64> {
         self.without_waking(|state, _| state.durable.iter().flat_map(Durable::pending).collect())
     }
 
     /// The server redelivers a message at once although its ack wait runs, as a new leader does.
-    pub fn redeliver_now(&self, sequence: u64) {
+    pub(crate) fn redeliver_now(&self, sequence: u64) {
         self.with(|state, now| {
             if let Some(durable) = &mut state.durable {
                 durable.lapse_now(sequence, now);
@@ -131,7 +131,7 @@ impl ModelServer {
     }
 
     /// Deletes the durable. An interest stream keeps nothing without it.
-    pub fn delete_consumer(&self) {
+    pub(crate) fn delete_consumer(&self) {
         self.with(|state, now| {
             state.durable = None;
             let stream = state
@@ -144,33 +144,15 @@ impl ModelServer {
     }
 
     /// Creates the durable again. The new durable delivers every message again.
-    pub fn create_consumer(&self) {
+    pub(crate) fn create_consumer(&self) {
         self.with(|state, _| {
             let incarnation = state.next_incarnation();
-            state.durable = Some(Durable::new(state.durable_config.clone(), incarnation));
-        });
-    }
-
-    /// Deletes the stream and, with it, the durable.
-    pub fn delete_stream(&self) {
-        self.with(|state, now| {
-            state.durable = None;
-            let stream = state.stream.take();
-            state.removed(stream.iter().flat_map(Stream::identities), now);
-        });
-    }
-
-    /// Creates stream and durable anew; sequences begin at 1.
-    pub fn create_stream(&self) {
-        self.with(|state, _| {
-            let incarnation = state.next_incarnation();
-            state.stream = Some(Stream::new(state.stream_config.clone()));
             state.durable = Some(Durable::new(state.durable_config.clone(), incarnation));
         });
     }
 
     /// Purges the stream.
-    pub fn purge(&self) {
+    pub(crate) fn purge(&self) {
         self.with(|state, now| {
             let Some(stream) = &mut state.stream else {
                 return;
@@ -185,7 +167,7 @@ impl ModelServer {
 
     /// A copy of stream and durable. [`Self::roll_back`] can restore it.
     #[must_use]
-    pub fn snapshot(&self) -> Snapshot {
+    pub(crate) fn snapshot(&self) -> Snapshot {
         self.without_waking(|state, _| Snapshot {
             stream: state.stream.clone(),
             durable: state.durable.clone(),
@@ -194,7 +176,7 @@ impl ModelServer {
 
     /// Restores stream and durable from a snapshot, under the same names, and cuts every connection. The restored durable has
     /// a new incarnation, so daemons see that it is another one.
-    pub fn roll_back(&self, snapshot: Snapshot) {
+    pub(crate) fn roll_back(&self, snapshot: Snapshot) {
         self.with(|state, now| {
             state.hang_up_all(now);
             state.lose_in_transit();
@@ -222,7 +204,7 @@ impl ModelServer {
     }
 
     /// Kills the server and cuts every connection. With `forgetful` the server forgets its last 20 ms.
-    pub fn kill_server(&self) {
+    pub(crate) fn kill_server(&self) {
         self.with(|state, now| {
             state.hang_up_all(now);
             state.lose_in_transit();
@@ -235,7 +217,7 @@ impl ModelServer {
     /// Kills the server as a power cut does: the stream loses its last `count` messages, and new
     /// ones get their sequences. The durable goes back to the end of the stream at most. It has a
     /// new incarnation, as the daemons' check of its position gives it.
-    pub fn lose_writes(&self, count: u64) {
+    pub(crate) fn lose_writes(&self, count: u64) {
         self.kill_server();
         self.with(|state, now| {
             let incarnation = state.next_incarnation();
@@ -254,7 +236,7 @@ impl ModelServer {
 
     /// `nats consumer reset`: the same durable goes on at this sequence, and all deliveries count
     /// as first ones.
-    pub fn reset_consumer(&self, sequence: u64) {
+    pub(crate) fn reset_consumer(&self, sequence: u64) {
         self.with(|state, _| {
             if let Some(durable) = &mut state.durable {
                 durable.reset(sequence);
@@ -263,7 +245,7 @@ impl ModelServer {
     }
 
     /// Every connection works again, unless its client has stopped.
-    pub fn reconnect_all(&self) {
+    pub(crate) fn reconnect_all(&self) {
         self.with(|state, now| {
             for id in state.links.keys().copied().collect::<Vec<_>>() {
                 state.pick_up(id, now);

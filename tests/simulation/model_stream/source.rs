@@ -2,18 +2,17 @@
 
 use std::time::Duration;
 
+use jetsink_delivery::{
+    BoxFuture, Budget, ConsumerFacts, ConsumerWatch, Presence, Received, Source, SourceError,
+};
+use jetsink_doubles::{Step, builders};
+use jetsink_message::envelope::Identity;
+use jetsink_nats::{End, GRACE, OpenPulls};
 use tokio::time::Instant;
 
 use super::durable::Pull;
 use super::state::{Frame, State};
 use super::{ConnectionId, ModelServer};
-use crate::delivery::{
-    BoxFuture, Budget, ConsumerFacts, ConsumerWatch, Presence, Received, Source, SourceError,
-};
-use crate::message::envelope::Identity;
-use crate::nats::{End, GRACE, OpenPulls};
-use crate::testing::builders;
-use crate::testing::journal::Step;
 
 /// Pulls that one source keeps open at once.
 const MAX_OPEN_PULLS: usize = 4;

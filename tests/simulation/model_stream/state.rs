@@ -4,21 +4,20 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::backoff::Rng;
+use jetsink_base::clock::Timestamp;
+use jetsink_doubles::builders::reply_subject;
+use jetsink_doubles::{Journal, ModelClock, Step};
+use jetsink_message::envelope::{
+    Body, Envelope, Identity, Incarnation, SharedMetadata, SourceNames,
+};
+use jetsink_nats::OpenPulls;
 use tokio::time::Instant;
 
 use super::dead_letters::DeadLetterStream;
 use super::durable::{Durable, DurableConfig, Next};
 use super::stream::{Retention, StoredMessage, Stream, StreamConfig};
 use super::{ConnectionId, Network};
-use crate::base::backoff::Rng;
-use crate::base::clock::Timestamp;
-use crate::message::envelope::{
-    Body, Envelope, Identity, Incarnation, SharedMetadata, SourceNames,
-};
-use crate::nats::OpenPulls;
-use crate::testing::builders::reply_subject;
-use crate::testing::clock::ModelClock;
-use crate::testing::journal::{Journal, Step};
 
 /// With this many accesses at one instant, a loop must be running without waiting.
 const HOT: u64 = 100_000;
@@ -82,7 +81,6 @@ pub(super) struct State {
     pub(super) network: Network,
     pub(super) stream: Option<Stream>,
     pub(super) durable: Option<Durable>,
-    pub(super) stream_config: StreamConfig,
     pub(super) durable_config: DurableConfig,
     pub(super) dead_letters: DeadLetterStream,
     pub(super) links: BTreeMap<ConnectionId, Link>,
@@ -110,9 +108,8 @@ impl State {
             rng: Rng::seeded(seed),
             network: Network::default(),
             names: SourceNames::shared(stream.name.clone(), durable.name.clone()),
-            stream: Some(Stream::new(stream.clone())),
+            stream: Some(Stream::new(stream)),
             durable: Some(Durable::new(durable.clone(), Incarnation(1))),
-            stream_config: stream,
             durable_config: durable,
             dead_letters: DeadLetterStream::default(),
             links: BTreeMap::new(),

@@ -3,13 +3,12 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-
-use crate::base::clock::Timestamp;
-use crate::message::envelope::{Headers, Identity};
+use jetsink_base::clock::Timestamp;
+use jetsink_message::envelope::{Headers, Identity};
 
 /// How long a stream keeps a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Retention {
+pub(crate) enum Retention {
     /// Until its limits are reached.
     Limits,
     /// Until it is acknowledged.
@@ -20,21 +19,21 @@ pub enum Retention {
 
 /// A stream's configuration.
 #[derive(Clone, Debug)]
-pub struct StreamConfig {
+pub(crate) struct StreamConfig {
     /// The name of the stream.
-    pub name: String,
+    pub(crate) name: String,
     /// How long it keeps messages.
-    pub retention: Retention,
+    pub(crate) retention: Retention,
     /// Messages it keeps; the oldest goes first.
-    pub max_messages: Option<usize>,
+    pub(crate) max_messages: Option<usize>,
     /// Messages of one subject; the oldest goes first.
-    pub max_per_subject: Option<usize>,
+    pub(crate) max_per_subject: Option<usize>,
 }
 
 impl StreamConfig {
     /// Whether its limits can remove a message that is delivered and not settled.
     #[must_use]
-    pub const fn removes_unsettled(&self) -> bool {
+    pub(crate) const fn removes_unsettled(&self) -> bool {
         self.max_messages.is_some() || self.max_per_subject.is_some()
     }
 }
@@ -59,7 +58,7 @@ pub(super) struct StoredMessage {
 }
 
 impl StoredMessage {
-    /// The size of its delivery, as [`Envelope::weight`](crate::message::envelope::Envelope::weight) counts it.
+    /// The size of its delivery, as [`Envelope::weight`](jetsink_message::envelope::Envelope::weight) counts it.
     pub(super) fn weight(&self) -> usize {
         self.subject.len() + self.headers.total_bytes() + self.payload.len()
     }

@@ -1,14 +1,14 @@
 use std::time::Duration;
 
-use super::*;
-use crate::base::reason::ReasonCode;
-use crate::delivery::{
+use jetsink_base::reason::ReasonCode;
+use jetsink_delivery::{
     Budget, Confirm, Received, Settled, Source, SourceError, WriteOutcome, write,
 };
-use crate::message::envelope::Headers;
-use crate::testing::builders::{HeaderGate, OpenGate, too_large};
-use crate::testing::journal::Step;
-use crate::testing::scripted_sink::Warehouse;
+use jetsink_doubles::builders::{HeaderGate, OpenGate, too_large};
+use jetsink_doubles::{Step, Warehouse};
+use jetsink_message::envelope::Headers;
+
+use super::*;
 
 const BUDGET: Budget = Budget {
     messages: 100,
@@ -48,24 +48,24 @@ fn facts_of(deliveries: &[Received]) -> Vec<(u64, u64)> {
     deliveries.iter().map(facts).collect()
 }
 
-async fn committed(deliveries: Vec<Received>) -> Vec<crate::delivery::Settlement> {
+async fn committed(deliveries: Vec<Received>) -> Vec<jetsink_delivery::Settlement> {
     let admitted = deliveries
         .into_iter()
-        .map(|received| received.screen(&OpenGate).admitted().unwrap())
+        .map(|received| jetsink_doubles::builders::admitted(received.screen(&OpenGate)).unwrap())
         .collect();
-    let warehouse = Warehouse::new(Journal::open(), crate::delivery::Guarantee::AtLeastOnce);
+    let warehouse = Warehouse::new(Journal::open(), jetsink_delivery::Guarantee::AtLeastOnce);
     let sink = warehouse.open();
     let WriteOutcome { committed, .. } = write(
         admitted,
         &*sink,
-        crate::delivery::Turn::now(),
+        jetsink_delivery::Turn::now(),
         Duration::from_secs(1),
-        crate::delivery::BatchOrder::Kept,
+        jetsink_delivery::BatchOrder::Kept,
     )
     .await;
     committed
         .into_iter()
-        .map(crate::delivery::Committed::acknowledge)
+        .map(jetsink_delivery::Committed::acknowledge)
         .collect()
 }
 
@@ -454,10 +454,10 @@ async fn dead_letters_are_confirmed_once_and_refused_as_told() {
     let server = server(durable());
     let connection = server.connect(EXPIRES);
     let publisher = connection.publisher();
-    let envelope = crate::testing::builders::envelope(7)
+    let envelope = jetsink_message::envelope::builder::envelope(7)
         .header(HeaderGate::HEADER, "1")
         .build();
-    let at = crate::base::clock::Timestamp(0);
+    let at = jetsink_base::clock::Timestamp(0);
     for conduct in [
         DeadLetterConduct::Missing,
         DeadLetterConduct::Full,

@@ -8,22 +8,11 @@
 
 mod on_model;
 mod on_server;
-#[path = "../../support/ports.rs"]
-mod ports;
-#[path = "../../support/server.rs"]
-#[expect(dead_code, reason = "the integration tests do more with a server")]
-mod server;
-#[path = "../../support/wait.rs"]
-#[expect(dead_code, reason = "the integration tests wait in more ways")]
-mod wait;
 
 use std::time::Duration;
 
-use jetsink::disposition::Rng;
-
-use self::ports::free_port;
-use self::server::{Server, ServerPlan};
-use self::wait::{ensure, eventually};
+use jetsink_base::backoff::Rng;
+use jetsink_harness::{Server, ServerPlan};
 
 /// The time from one turn of a schedule to the next.
 const TURN: Duration = Duration::from_millis(400);

@@ -6,19 +6,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use jetsink::base::clock::Timestamp;
-use jetsink::delivery::{
+use jetsink_base::clock::Timestamp;
+use jetsink_delivery::{
     Acker, BatchOrder, Budget, Committed, Confirm, Guarantee, Received, Settlement, Source, Turn,
     write,
 };
-use jetsink::message::envelope::Headers;
-use jetsink::testing::model_stream::{
-    DurableConfig, ModelConnection, ModelServer, Retention, StreamConfig,
-};
-use jetsink::testing::{Journal, Warehouse, builders};
+use jetsink_doubles::{Journal, Warehouse, builders};
+use jetsink_message::envelope::Headers;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::{ACK_WAIT, FetchResult, Move, NAK_DELAY, Schedule, TURN, Verb, pull_all_due};
+use crate::model_stream::{DurableConfig, ModelConnection, ModelServer, Retention, StreamConfig};
 
 /// How long a pull stays open. Messages that wait arrive at once.
 const EXPIRES: Duration = Duration::from_millis(10);
@@ -150,9 +148,7 @@ impl Player {
 }
 
 async fn ack(delivery: Received) -> Settlement {
-    let admitted = delivery
-        .screen(&builders::OpenGate)
-        .admitted()
+    let admitted = jetsink_doubles::builders::admitted(delivery.screen(&builders::OpenGate))
         .expect("the gate is open");
     let warehouse = Warehouse::new(Journal::open(), Guarantee::AtLeastOnce);
     warehouse.set_latency(Duration::ZERO);

@@ -3,17 +3,17 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use jetsink::base::reason::ReasonCode;
-use jetsink::delivery::Guarantee;
-use jetsink::diagnostics::NotReady;
-use jetsink::runner::DeliverySettings;
-use jetsink::testing::model_stream::DurableConfig;
-use jetsink::testing::{Conduct, RecordFault};
+use jetsink_base::reason::ReasonCode;
+use jetsink_delivery::Guarantee;
+use jetsink_diagnostics::NotReady;
+use jetsink_doubles::{Conduct, RecordFault};
+use jetsink_runner::DeliverySettings;
 
 use super::{
     dead_letter_sequences, is_ready, publish, settle_and_check, stored_sequences,
     trickle_until_dead_letters, until,
 };
+use crate::model_stream::DurableConfig;
 use crate::world::{Setup, World};
 
 const SECOND: Duration = Duration::from_secs(1);

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use jetsink::delivery::{Guarantee, Order};
-use jetsink::disposition::GiveUpAfter;
-use jetsink::runner::DeliverySettings;
-use jetsink::testing::model_stream::DeadLetterConduct;
-use jetsink::testing::{Conduct, RecordFault};
+use jetsink_delivery::{Guarantee, Order};
+use jetsink_disposition::GiveUpAfter;
+use jetsink_doubles::{Conduct, RecordFault};
+use jetsink_runner::DeliverySettings;
 
 use super::{dead_letter_sequences, stored_sequences};
+use crate::model_stream::DeadLetterConduct;
 use crate::world::{Setup, World};
 
 const SECOND: Duration = Duration::from_secs(1);

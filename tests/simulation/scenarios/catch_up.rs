@@ -5,13 +5,13 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use jetsink::diagnostics::NotReady;
-use jetsink::runner::DeliverySettings;
-use jetsink::testing::Step;
-use jetsink::testing::model_stream::{DurableConfig, Network};
+use jetsink_diagnostics::NotReady;
+use jetsink_doubles::Step;
+use jetsink_runner::DeliverySettings;
 use tokio::time::{Instant, advance};
 
 use super::{count, dead_letter_sequences, publish, settle_and_check, stored_sequences, until};
+use crate::model_stream::{DurableConfig, Network};
 use crate::world::{Setup, World};
 
 const ACK_WAIT: Duration = Duration::from_secs(10);

@@ -3,15 +3,15 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use jetsink::base::reason::ReasonCode;
-use jetsink::delivery::Guarantee;
-use jetsink::disposition::Rng;
-use jetsink::message::envelope::Identity;
-use jetsink::testing::model_stream::{DurableConfig, Network};
-use jetsink::testing::{Conduct, Step};
+use jetsink_base::backoff::Rng;
+use jetsink_base::reason::ReasonCode;
+use jetsink_delivery::Guarantee;
+use jetsink_doubles::{Conduct, Step};
+use jetsink_message::envelope::Identity;
 use tokio::time::{Instant, sleep};
 
 use super::{count, dead_letter_sequences, publish, settle_and_check, until, world_with};
+use crate::model_stream::{DurableConfig, Network};
 use crate::workload::pick;
 use crate::world::{Setup, World};
 

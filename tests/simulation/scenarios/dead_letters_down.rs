@@ -3,12 +3,12 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use jetsink::diagnostics::NotReady;
-use jetsink::runner::DeliverySettings;
-use jetsink::testing::Step;
-use jetsink::testing::model_stream::{DeadLetterConduct, DurableConfig, Network};
+use jetsink_diagnostics::NotReady;
+use jetsink_doubles::Step;
+use jetsink_runner::DeliverySettings;
 
 use super::{count, dead_letter_sequences, is_ready, publish, settle_and_check, until};
+use crate::model_stream::{DeadLetterConduct, DurableConfig, Network};
 use crate::world::{Setup, World};
 
 const MAX_PARKED: usize = 10;

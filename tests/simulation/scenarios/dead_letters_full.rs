@@ -4,13 +4,13 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use jetsink::delivery::{Guarantee, Order};
-use jetsink::diagnostics::NotReady;
-use jetsink::runner::DeliverySettings;
-use jetsink::testing::RecordFault;
-use jetsink::testing::model_stream::DeadLetterConduct;
+use jetsink_delivery::{Guarantee, Order};
+use jetsink_diagnostics::NotReady;
+use jetsink_doubles::RecordFault;
+use jetsink_runner::DeliverySettings;
 
 use super::{dead_letter_sequences, is_ready, settle_and_check, stored_sequences};
+use crate::model_stream::DeadLetterConduct;
 use crate::world::{Setup, World};
 
 const SECOND: Duration = Duration::from_secs(1);

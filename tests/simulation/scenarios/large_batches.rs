@@ -3,9 +3,9 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use jetsink::delivery::BacklogStrategy;
-use jetsink::runner::Ended;
-use jetsink::testing::{Conduct, Step};
+use jetsink_delivery::BacklogStrategy;
+use jetsink_doubles::{Conduct, Step};
+use jetsink_runner::Ended;
 use tokio::time::Instant;
 
 use super::{count, is_ready, settle_and_check, stored_sequences, until, world_with};

@@ -4,15 +4,14 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use jetsink::delivery::Order;
-use jetsink::disposition::{Backoff, Rng};
-use jetsink::runner::{DeliverySettings, TemporaryFailureAction};
-use jetsink::testing::Conduct;
-use jetsink::testing::model_stream::DurableConfig;
-
+use jetsink_base::backoff::{Backoff, Rng};
+use jetsink_delivery::Order;
+use jetsink_doubles::Conduct;
+use jetsink_runner::{DeliverySettings, TemporaryFailureAction};
 use tokio::time::Instant;
 
 use super::{is_ready, publish, settle_and_check, until};
+use crate::model_stream::DurableConfig;
 use crate::world::{Setup, World};
 
 fn setup(daemons: usize, temporary_failure_action: TemporaryFailureAction) -> Setup {

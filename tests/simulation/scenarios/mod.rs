@@ -40,12 +40,12 @@ mod window;
 use std::collections::HashSet;
 use std::time::Duration;
 
-use jetsink::message::envelope::Identity;
-use jetsink::testing::Step;
-use jetsink::testing::model_stream::DeadLetter;
+use jetsink_doubles::Step;
+use jetsink_message::envelope::Identity;
 use tokio::time::{Instant, sleep};
 
 use crate::invariants::Expectations;
+use crate::model_stream::DeadLetter;
 use crate::world::{Setup, World};
 
 /// A running world with this many good messages.

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
-use jetsink::delivery::Order;
-use jetsink::runner::DeliverySettings;
-use jetsink::testing::{Conduct, RecordFault};
+use jetsink_delivery::Order;
+use jetsink_doubles::{Conduct, RecordFault};
+use jetsink_runner::DeliverySettings;
 
 use super::{
     dead_letter_sequences, publish, settle_and_check, stored_sequences, until, world_with,

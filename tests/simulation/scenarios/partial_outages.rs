@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
-use jetsink::base::reason::ReasonCode;
-use jetsink::delivery::{Guarantee, Order};
-use jetsink::diagnostics::NotReady;
-use jetsink::disposition::GiveUpAfter;
-use jetsink::runner::DeliverySettings;
-use jetsink::testing::{Conduct, DestinationFault, RecordFault};
+use jetsink_base::reason::ReasonCode;
+use jetsink_delivery::{Guarantee, Order};
+use jetsink_diagnostics::NotReady;
+use jetsink_disposition::GiveUpAfter;
+use jetsink_doubles::{Conduct, DestinationFault, RecordFault};
+use jetsink_runner::DeliverySettings;
 
 use super::until;
+use crate::model_stream::DurableConfig;
 use crate::world::{Setup, World};
-use jetsink::testing::model_stream::DurableConfig;
 
 const SECOND: Duration = Duration::from_secs(1);
 const FAILING: &str = "src.failing";

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use jetsink::disposition::GiveUpAfter;
-use jetsink::runner::DeliverySettings;
-use jetsink::testing::model_stream::DurableConfig;
-use jetsink::testing::{Conduct, RecordFault};
+use jetsink_disposition::GiveUpAfter;
+use jetsink_doubles::{Conduct, RecordFault};
+use jetsink_runner::DeliverySettings;
 
 use super::{is_ready, publish, until};
+use crate::model_stream::DurableConfig;
 use crate::world::{Setup, World};
 
 const MINUTE: Duration = Duration::from_secs(60);

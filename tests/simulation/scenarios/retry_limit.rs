@@ -3,11 +3,11 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use jetsink::delivery::Guarantee;
-use jetsink::testing::model_stream::DeadLetterConduct;
-use jetsink::testing::{Conduct, DestinationFault, RecordFault};
+use jetsink_delivery::Guarantee;
+use jetsink_doubles::{Conduct, DestinationFault, RecordFault};
 
 use super::{dead_letter_sequences, publish, settle_and_check};
+use crate::model_stream::DeadLetterConduct;
 use crate::world::{Setup, World};
 
 const MINUTE: Duration = Duration::from_secs(60);

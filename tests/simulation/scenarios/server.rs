@@ -3,10 +3,10 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use jetsink::delivery::Guarantee;
-use jetsink::testing::model_stream::DurableConfig;
+use jetsink_delivery::Guarantee;
 
 use super::{publish, settle_and_check, stored_sequences, until, world_with};
+use crate::model_stream::DurableConfig;
 use crate::world::{Setup, World};
 
 const LONG: Duration = Duration::from_secs(600);

@@ -3,14 +3,14 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use jetsink::delivery::{Guarantee, Order, SettlementKind};
-use jetsink::diagnostics::NotReady;
-use jetsink::disposition::Rng;
-use jetsink::runner::DeliverySettings;
-use jetsink::testing::model_stream::DurableConfig;
-use jetsink::testing::{Conduct, Step};
+use jetsink_base::backoff::Rng;
+use jetsink_delivery::{Guarantee, Order, SettlementKind};
+use jetsink_diagnostics::NotReady;
+use jetsink_doubles::{Conduct, Step};
+use jetsink_runner::DeliverySettings;
 
 use super::{count, publish, settle_and_check, stored_sequences, until, world_with};
+use crate::model_stream::DurableConfig;
 use crate::world::{Setup, World};
 
 const ACK_WAIT: Duration = Duration::from_secs(10);
@@ -59,7 +59,7 @@ async fn does_not_starve_its_sibling(conduct: Conduct, time_limit: Duration) {
         world
             .warehouses
             .iter()
-            .map(jetsink::testing::Warehouse::len)
+            .map(jetsink_doubles::Warehouse::len)
             .sum::<usize>()
             >= 300
     };
@@ -196,7 +196,7 @@ async fn a_second_delivery_shares_the_dead_letter_of_the_first() {
     let mut world = World::new(Setup::default());
     world
         .server
-        .set_dead_letters(jetsink::testing::model_stream::DeadLetterConduct::Missing);
+        .set_dead_letters(crate::model_stream::DeadLetterConduct::Missing);
     let bad = HashSet::from([world.publish("src.a", true)]);
     world.start_all();
     until(
@@ -210,7 +210,7 @@ async fn a_second_delivery_shares_the_dead_letter_of_the_first() {
     world.pass(Duration::from_secs(10)).await;
     world
         .server
-        .set_dead_letters(jetsink::testing::model_stream::DeadLetterConduct::Works);
+        .set_dead_letters(crate::model_stream::DeadLetterConduct::Works);
     settle_and_check(&mut world, Duration::from_secs(120), bad, HashSet::new()).await;
     let acks = count(&world, |step| {
         matches!(

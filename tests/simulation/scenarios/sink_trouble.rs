@@ -3,15 +3,15 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use jetsink::base::reason::ReasonCode;
-use jetsink::delivery::Guarantee;
-use jetsink::testing::model_stream::DurableConfig;
-use jetsink::testing::{Conduct, RecordFault};
+use jetsink_base::reason::ReasonCode;
+use jetsink_delivery::Guarantee;
+use jetsink_doubles::{Conduct, RecordFault};
 
 use super::{
     dead_letter_sequences, is_ready, publish, settle_and_check, trickle_until_dead_letters, until,
     world_with,
 };
+use crate::model_stream::DurableConfig;
 use crate::world::{Setup, World};
 
 fn setup() -> Setup {

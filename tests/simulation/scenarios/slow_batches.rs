@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use jetsink::delivery::Guarantee;
-use jetsink::testing::{DestinationFault, RecordFault};
+use jetsink_delivery::Guarantee;
+use jetsink_doubles::{DestinationFault, RecordFault};
 
 use super::{dead_letter_sequences, publish, settle_and_check, stored_sequences};
 use crate::invariants::order_is_kept;

@@ -3,12 +3,12 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use jetsink::runner::{DeliverySettings, Ended};
-use jetsink::testing::model_stream::DeadLetterConduct;
-use jetsink::testing::{Conduct, Step};
+use jetsink_doubles::{Conduct, Step};
+use jetsink_runner::{DeliverySettings, Ended};
 use tokio::time::{Instant, sleep};
 
 use super::{count, publish, settle_and_check, stored_sequences, until, world_with};
+use crate::model_stream::DeadLetterConduct;
 use crate::world::{Setup, World};
 
 const SHUTDOWN: Duration = Duration::from_secs(25);

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use jetsink::delivery::{Guarantee, Order};
-use jetsink::disposition::Fault;
-use jetsink::message::record::Record;
-use jetsink::runner::DeliverySettings;
+use jetsink_delivery::{Guarantee, Order};
+use jetsink_disposition::Fault;
+use jetsink_message::record::Record;
+use jetsink_runner::DeliverySettings;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 

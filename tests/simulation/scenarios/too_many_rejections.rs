@@ -3,13 +3,12 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use jetsink::diagnostics::NotReady;
-use jetsink::runner::{BreakerSettings, DeliverySettings};
-use jetsink::testing::model_stream::DurableConfig;
-
+use jetsink_diagnostics::NotReady;
+use jetsink_runner::{BreakerSettings, DeliverySettings};
 use tokio::time::Instant;
 
 use super::{dead_letter_sequences, is_ready, publish, settle_and_check, until};
+use crate::model_stream::DurableConfig;
 use crate::world::{Setup, World};
 
 const LIMIT: usize = 20;

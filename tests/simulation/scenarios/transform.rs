@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use jetsink::runner::DeliverySettings;
-use jetsink::testing::{Conduct, Step};
+use jetsink_doubles::{Conduct, Step};
+use jetsink_runner::DeliverySettings;
 
 use super::{count, settle_and_check, stored_sequences};
 use crate::world::{GROWN_BYTES, Setup, Treatment, World};

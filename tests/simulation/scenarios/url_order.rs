@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use jetsink::delivery::{Guarantee, Order};
-use jetsink::disposition::Rng;
-use jetsink::runner::DeliverySettings;
-use jetsink::testing::{Conduct, DestinationFault, RecordFault};
+use jetsink_base::backoff::Rng;
+use jetsink_delivery::{Guarantee, Order};
+use jetsink_doubles::{Conduct, DestinationFault, RecordFault};
+use jetsink_runner::DeliverySettings;
 
 use super::{dead_letter_sequences, until};
 use crate::workload::pick;

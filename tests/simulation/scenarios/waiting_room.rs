@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use jetsink::delivery::{Guarantee, Order};
-use jetsink::runner::DeliverySettings;
-use jetsink::testing::DestinationFault;
+use jetsink_delivery::{Guarantee, Order};
+use jetsink_doubles::DestinationFault;
+use jetsink_runner::DeliverySettings;
 
 use crate::world::{Setup, World};
 

@@ -3,13 +3,13 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use jetsink::delivery::{BacklogStrategy, Guarantee, Order};
-use jetsink::runner::{DeliverySettings, Ended};
-use jetsink::testing::RecordFault;
-use jetsink::testing::model_stream::Network;
+use jetsink_delivery::{BacklogStrategy, Guarantee, Order};
+use jetsink_doubles::RecordFault;
+use jetsink_runner::{DeliverySettings, Ended};
 use tokio::time::Instant;
 
 use super::{settle_and_check, until, world_with};
+use crate::model_stream::Network;
 use crate::world::{Setup, World};
 
 const SECOND: Duration = Duration::from_secs(1);

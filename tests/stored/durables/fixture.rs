@@ -2,13 +2,13 @@
 
 use std::fs;
 
+use jetsink_harness::{Rig, copy_folder, ensure, eventually};
 use serde_json::{Value, json};
 
 use super::pipelines::{DATA, Pipeline, run_flags};
 use crate::program::{Program, empty_server, restored_server, save_server};
 use crate::release::Release;
 use crate::stored::RECORDED;
-use crate::support::{Rig, copy_folder, ensure, eventually};
 
 const SERVER: &str = "durables/server";
 const DESTINATIONS: &str = "durables/data";

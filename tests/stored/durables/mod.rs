@@ -4,6 +4,7 @@
 mod fixture;
 mod pipelines;
 
+use jetsink_harness::{Rig, Settings};
 use serde_json::Value;
 
 pub(crate) use self::fixture::record;
@@ -12,7 +13,6 @@ use self::pipelines::{Pipeline, orders_of_flags, run_flags};
 use crate::program::Program;
 use crate::release::Release;
 use crate::stored::ALL;
-use crate::support::{Rig, Settings};
 
 /// These fields of a record depend on the directory in which the pipeline runs.
 const LOCATION_FIELDS: [&str; 8] = [

@@ -2,10 +2,10 @@
 
 use std::fs;
 
+use jetsink_harness::{CommandOutput, Rig, Settings, sequences};
 use serde_json::Value;
 
 use crate::program::Program;
-use crate::support::{CommandOutput, Rig, Settings, sequences};
 
 /// The folder of all destinations, in the working directory.
 pub(super) const DATA: &str = "data";

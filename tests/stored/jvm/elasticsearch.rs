@@ -1,13 +1,13 @@
 //! The indices of the elasticsearch sink, at OpenSearch. Today's daemon must recognize the documents
 //! of a release, and write new ones that fit its mapping.
 
+use jetsink_harness::servers::SearchServer;
+use jetsink_harness::{Settings, curl};
 use serde_json::{Value, json};
 
 use crate::program::Program;
 use crate::release::Release;
-use crate::servers::SearchServer;
 use crate::stored::{ALL, deliver, deliver_again};
-use crate::support::{Settings, curl};
 
 /// Each index, with its further settings. Without `id`, each message has a document of its own.
 const INDICES: [(&str, &str); 2] = [("messages", ""), ("keyed", "id = 'payload.order'")];

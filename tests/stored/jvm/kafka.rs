@@ -4,16 +4,18 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use rdkafka::Message as _;
-use rdkafka::message::{Header, Headers as _, OwnedHeaders, OwnedMessage};
-use rdkafka::producer::{FutureProducer, FutureRecord};
+use jetsink_harness::servers::rdkafka::Message as _;
+use jetsink_harness::servers::rdkafka::message::{
+    Header, Headers as _, OwnedHeaders, OwnedMessage,
+};
+use jetsink_harness::servers::rdkafka::producer::{FutureProducer, FutureRecord};
+use jetsink_harness::servers::{Isolation, Kafka, KafkaClient};
+use jetsink_harness::{DEADLINE, Settings};
 use serde::{Deserialize, Serialize};
 
 use crate::program::Program;
 use crate::release::Release;
-use crate::servers::{Isolation, Kafka, KafkaClient};
 use crate::stored::{ALL, deliver, deliver_again};
-use crate::support::{DEADLINE, Settings};
 
 const FIXTURE: &str = "stored/kafka.json";
 const TOPIC: &str = "orders";

@@ -9,11 +9,10 @@ use async_nats::{ConnectOptions, HeaderMap};
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
 use futures_util::future::join_all;
+use jetsink_harness::Endpoint;
 use serde_json::Value;
 use tokio::task::JoinHandle;
 use tokio::time::{MissedTickBehavior, interval};
-
-use crate::support::Endpoint;
 
 pub(super) const PARTITIONS: usize = 12;
 /// Messages that are published at once. They have different keys, so each key keeps its order.

@@ -10,13 +10,14 @@ mod keys;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use jetsink_harness::wait::eventually_every;
+use jetsink_harness::{
+    Client, Cluster, Daemon, Endpoint, Settings, ensure, eventually, number_from_env,
+};
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use self::keys::{Arrivals, PARTITIONS, Publisher, WAVE};
-use crate::nodes::Cluster;
-use crate::support::wait::eventually_every;
-use crate::support::{Client, Daemon, Endpoint, Settings, ensure, eventually, number_from_env};
 
 const DAEMONS: usize = 3;
 const PRIORITY_TIMEOUT: Duration = Duration::from_secs(4);

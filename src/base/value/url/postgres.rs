@@ -2,20 +2,20 @@
 //! password. So jetsink splits them itself, and the crate parses each host.
 
 use super::{Shown, address, may_be_credentials};
-use crate::base::secret::REDACTED;
+use crate::secret::REDACTED;
 
 /// The parts of `postgres://user:password@host,host/database?query`, as they are written.
 #[derive(Clone, Copy)]
-pub(crate) struct PostgresUrl<'url> {
-    pub(crate) user_info: Option<&'url str>,
-    pub(crate) hosts: &'url str,
-    pub(crate) database: &'url str,
-    pub(crate) query: &'url str,
+pub struct PostgresUrl<'url> {
+    pub user_info: Option<&'url str>,
+    pub hosts: &'url str,
+    pub database: &'url str,
+    pub query: &'url str,
 }
 
 impl<'url> PostgresUrl<'url> {
     /// `None` for another scheme.
-    pub(crate) fn split(text: &'url str) -> Option<Self> {
+    pub fn split(text: &'url str) -> Option<Self> {
         let rest = text
             .strip_prefix("postgres://")
             .or_else(|| text.strip_prefix("postgresql://"))?;

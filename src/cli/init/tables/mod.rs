@@ -5,27 +5,30 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use super::directory::{CLOSE_TIMEOUT, report, report_all};
-use super::pipelines::PipelineDirectory;
-use crate::base::subject::SubjectPattern;
-use crate::base::text::on_one_line;
-use crate::cli::flags::{EXIT_USAGE, NEEDS_DATABASE, PipelineFlags};
-use crate::cli::{
-    CommandConnection, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, fail, output, refuse,
-};
-use crate::jetstream::api::StreamConfig;
-use crate::nats::NatsError;
-use crate::operations::setup::flags::SurveyError;
-use crate::operations::setup::flags::given::GivenFlags;
-use crate::operations::setup::init::existing_files;
-use crate::operations::setup::tables::coverage::{Selection, covering_filters};
-use crate::operations::setup::tables::subject::{SubjectError, SubjectPipeline};
-use crate::operations::setup::tables::{advice, source_settings};
-use crate::operations::subject_tables::{
+use jetsink_base::subject::SubjectPattern;
+use jetsink_base::text::on_one_line;
+use jetsink_jetstream::api::StreamConfig;
+use jetsink_nats::NatsError;
+use jetsink_operations::setup::flags::SurveyError;
+use jetsink_operations::setup::flags::given::GivenFlags;
+use jetsink_operations::setup::init::existing_files;
+use jetsink_operations::setup::tables::coverage::{Selection, covering_filters};
+use jetsink_operations::setup::tables::subject::{SubjectError, SubjectPipeline};
+use jetsink_operations::setup::tables::{advice, source_settings};
+use jetsink_operations::subject_tables::{
     SubjectExclusion, SubjectTable, TableSearch, TableSearchError, has_id,
 };
-use crate::pipeline::memory::Peak;
-use crate::stages::transform::DebeziumKind;
+use jetsink_pipeline::memory::Peak;
+use jetsink_stages::transform::DebeziumKind;
+
+use super::directory::{CLOSE_TIMEOUT, report, report_all};
+use super::pipelines::PipelineDirectory;
+use crate::flags::{
+    DocumentChecks as _, DraftChecks as _, EXIT_USAGE, NEEDS_DATABASE, PipelineFlags, Report as _,
+};
+use crate::{
+    CommandConnection, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, connect, fail, output, refuse,
+};
 
 /// A run creates its tables at once, so it takes only this many new subjects that seem to have ids.
 const MAX_SUBJECTS_WITH_IDS: usize = 10;
@@ -39,18 +42,18 @@ const WITHOUT_SCHEMAS: &str = "Warning: Debezium sends events without their sche
     become dead letters; set schemas.enable=true in Debezium";
 
 /// What the user has asked for.
-pub(in crate::cli) struct TableRequest<'a> {
-    pub(in crate::cli) flags: &'a PipelineFlags,
-    pub(in crate::cli) pattern: &'a str,
-    pub(in crate::cli) path: &'a Path,
-    pub(in crate::cli) replica: Option<bool>,
-    pub(in crate::cli) given: &'a GivenFlags,
+pub(crate) struct TableRequest<'a> {
+    pub(crate) flags: &'a PipelineFlags,
+    pub(crate) pattern: &'a str,
+    pub(crate) path: &'a Path,
+    pub(crate) replica: Option<bool>,
+    pub(crate) given: &'a GivenFlags,
     /// Whether the directory runs before anybody has read its files.
-    pub(in crate::cli) is_run: bool,
+    pub(crate) is_run: bool,
 }
 
 /// The files of the new subjects, before they are written.
-pub(in crate::cli) struct PlannedTables<'a> {
+pub(crate) struct PlannedTables<'a> {
     request: &'a TableRequest<'a>,
     pipelines: PipelineDirectory<'a>,
     dead_letter_stream: String,
@@ -64,7 +67,7 @@ impl TableRequest<'_> {
         planned.pipelines.conclude(UNIT, peak)
     }
 
-    pub(in crate::cli) fn plan(&self) -> Result<PlannedTables<'_>, ExitCode> {
+    pub(crate) fn plan(&self) -> Result<PlannedTables<'_>, ExitCode> {
         let flags = self.flags;
         let mut pipelines = PipelineDirectory::open(flags, self.path)?;
         let sink = &pipelines.settings.sink;
@@ -179,12 +182,12 @@ impl TableRequest<'_> {
 }
 
 impl PlannedTables<'_> {
-    pub(in crate::cli) const fn count(&self) -> usize {
+    pub(crate) const fn count(&self) -> usize {
         self.pipelines.new_count()
     }
 
     /// For a run, which needs no advice about the next steps.
-    pub(in crate::cli) fn save(&mut self) -> Result<(), ExitCode> {
+    pub(crate) fn save(&mut self) -> Result<(), ExitCode> {
         self.write_files()?;
         if self.count() > 0 {
             self.pipelines.report_limits()?;

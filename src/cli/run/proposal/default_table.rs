@@ -5,18 +5,20 @@
 
 use std::process::ExitCode;
 
-use super::question::{self, FileDraft};
-use super::{ProposalFlags, new_file};
-use crate::base::input::Input;
-use crate::base::text::shell_word;
-use crate::cli::columns::{self, extend_table};
-use crate::cli::{CommandConnection, EXIT_CONFIG, fail, output};
-use crate::config::{Location, Settings};
-use crate::operations::setup::columns::{
+use jetsink_base::input::Input;
+use jetsink_base::text::shell_word;
+use jetsink_config::{Location, Settings};
+use jetsink_operations::setup::columns::{
     AdditionPlan, ConfigEdit, DEFAULT_SAMPLE_SIZE, has_builtin_columns,
 };
-use crate::operations::setup::flags::given::GivenFlags;
-use crate::operations::setup::flags::{Draft, SavedFile, Survey};
+use jetsink_operations::setup::flags::given::GivenFlags;
+use jetsink_operations::setup::flags::{Draft, SavedFile, Survey};
+
+use super::question::{self, FileDraft};
+use super::{ProposalFlags, new_file};
+use crate::columns::{self, extend_table};
+use crate::flags::{DocumentChecks as _, DraftChecks as _, Report as _};
+use crate::{CommandConnection, EXIT_CONFIG, fail, output};
 
 const NO_FIELDS: &str = "the table exists and keeps each payload as JSON, and no message in the stream shows a field for a \
     column. Save the flags with jetsink init, and name the fields, as in: jetsink columns --add id:integer=payload.id";

@@ -3,7 +3,7 @@
 use std::io::{self, Write as _};
 use std::process::{Command, ExitStatus};
 
-use crate::base::input::{Input, InputError, SMALL_FILE};
+use jetsink_base::input::{Input, InputError, SMALL_FILE};
 
 /// Why there is no edited text.
 #[derive(Debug, thiserror::Error)]

@@ -9,13 +9,14 @@ use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
 
+use jetsink_config::variable_of;
+use jetsink_operations::setup::flags::Draft;
+use jetsink_pipeline::Until;
 use toml::Value;
 
-use crate::cli::run::Arguments;
-use crate::cli::{Done, fail};
-use crate::config::variable_of;
-use crate::operations::setup::flags::Draft;
-use crate::pipeline::Until;
+use crate::flags::DocumentChecks as _;
+use crate::run::Arguments;
+use crate::{Done, fail};
 
 /// The run of a file or a directory.
 pub(super) struct Launch<'a> {

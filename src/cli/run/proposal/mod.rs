@@ -24,18 +24,19 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use jetsink_base::text::shell_word;
+use jetsink_operations::setup::flags::Draft;
+use jetsink_operations::setup::flags::given::{FlagRecord, GivenFlags};
+use jetsink_pipeline::Until;
 
 use self::launch::Launch;
 pub(super) use self::new_file::read_table;
 use self::saved::ExistingPipeline;
 use super::Arguments;
-use crate::base::text::shell_word;
-use crate::cli::flags::EXIT_USAGE;
-use crate::cli::init::{DEFAULT_DIRECTORY, ExistingRowFlag};
-use crate::cli::{DEFAULT_CONFIG, Done, fail, output};
-use crate::operations::setup::flags::Draft;
-use crate::operations::setup::flags::given::{FlagRecord, GivenFlags};
-use crate::pipeline::Until;
+use crate::flags::EXIT_USAGE;
+use crate::flags::{DocumentChecks as _, refuse_braces, refuse_stars};
+use crate::init::{DEFAULT_DIRECTORY, ExistingRowFlag};
+use crate::{DEFAULT_CONFIG, Done, fail, output};
 
 #[derive(Debug, Args)]
 pub(super) struct ProposalFlags {
@@ -102,8 +103,8 @@ pub(super) fn run(arguments: &Arguments, until: Option<Until>) -> Done {
         }
         return subject_tables::run(request, &flags, pattern, &launch);
     }
-    draft.refuse_stars()?;
-    draft.refuse_braces()?;
+    refuse_stars(&draft)?;
+    refuse_braces(&draft)?;
     if is_stdout
         || ["yaml", "yml", "json"]
             .iter()

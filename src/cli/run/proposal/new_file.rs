@@ -3,27 +3,28 @@
 
 use std::process::ExitCode;
 
-use super::question::{self, FileDraft};
-use super::{ProposalFlags, default_table};
-use crate::base::text::{on_one_line, shell_word};
-use crate::cli::flags::PipelineFlags;
-use crate::cli::init::{self, ProposalRequest};
-use crate::cli::run::{Arguments, load_again};
-use crate::cli::{
-    CommandConnection, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, fail, output, refuse, unavailable,
-};
-use crate::config::Settings;
-use crate::jetstream::api::ConsumerInfo;
-use crate::message::proposal::column::ProposedColumn;
-use crate::message::proposal::names::parameter_name;
-use crate::operations::setup::columns::{
+use jetsink_base::text::{on_one_line, shell_word};
+use jetsink_config::Settings;
+use jetsink_jetstream::api::ConsumerInfo;
+use jetsink_message::proposal::column::ProposedColumn;
+use jetsink_message::proposal::names::parameter_name;
+use jetsink_operations::setup::columns::{
     ColumnProposer, Proposal, SampleError, has_builtin_columns,
 };
-use crate::operations::setup::flags::given::GivenFlags;
-use crate::operations::setup::flags::{Document, Draft, Survey};
-use crate::pipeline::changes::{LoadError, PipelineRecord};
-use crate::sinks::ReadBackError;
-use crate::sinks::table::catalog::ExistingTable;
+use jetsink_operations::setup::flags::given::GivenFlags;
+use jetsink_operations::setup::flags::{Document, Draft, Survey};
+use jetsink_pipeline::changes::{LoadError, PipelineRecord};
+use jetsink_sinks_contract::ReadBackError;
+use jetsink_sinks_contract::sql::catalog::ExistingTable;
+
+use super::question::{self, FileDraft};
+use super::{ProposalFlags, default_table};
+use crate::flags::{DocumentChecks as _, DraftChecks as _, PipelineFlags, Report as _};
+use crate::init::{self, ProposalRequest};
+use crate::run::{Arguments, load_again};
+use crate::{
+    CommandConnection, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, fail, output, refuse, unavailable,
+};
 
 /// Returns whether the file is as it was proposed.
 pub(super) fn save(
@@ -73,9 +74,7 @@ pub(super) fn save(
 }
 
 /// `None` if the table does not exist, or the sink has no catalog.
-pub(in crate::cli::run) fn read_table(
-    settings: &Settings,
-) -> Result<Option<ExistingTable>, ExitCode> {
+pub(in crate::run) fn read_table(settings: &Settings) -> Result<Option<ExistingTable>, ExitCode> {
     let catalog = settings.sink.catalog();
     if let Some(directory) = catalog
         .as_ref()

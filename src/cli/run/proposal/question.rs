@@ -3,15 +3,17 @@
 use std::path::Path;
 use std::process::ExitCode;
 
+use jetsink_base::text::on_one_line;
+use jetsink_config::{self as config, Environment, Loaded, Settings};
+use jetsink_diagnostics::Level;
+use jetsink_operations::setup::columns::{ColumnProposer, DEFAULT_SAMPLE_SIZE, Proposal};
+use jetsink_operations::setup::flags::{Document, Draft};
+
 use super::{editor, new_file};
-use crate::base::text::on_one_line;
-use crate::cli::columns::overview::{self, ColumnDetail};
-use crate::cli::run::dlq_init;
-use crate::cli::{columns, fail, output, refuse, report, unavailable, with_connection};
-use crate::config::{self, Environment, Loaded, Settings};
-use crate::diagnostics::Level;
-use crate::operations::setup::columns::{ColumnProposer, DEFAULT_SAMPLE_SIZE, Proposal};
-use crate::operations::setup::flags::{Document, Draft};
+use crate::columns::overview::{self, ColumnDetail};
+use crate::flags::DocumentChecks as _;
+use crate::run::dlq_init;
+use crate::{columns, fail, output, refuse, report, unavailable, with_connection};
 
 /// A valid configuration that is not saved yet.
 pub(super) struct FileDraft {

@@ -3,14 +3,16 @@
 use std::path::Path;
 use std::process::ExitCode;
 
+use jetsink_base::text::{on_one_line, shell_word};
+use jetsink_config::{self as config, Environment};
+use jetsink_operations::setup::flags::given::{Agreed, FlagConflict};
+use jetsink_operations::setup::flags::{Draft, SavedFile};
+use jetsink_pipeline::changes::lost_protection;
+
 use super::launch::Launch;
-use crate::base::text::{on_one_line, shell_word};
-use crate::cli::init::missing_exports;
-use crate::cli::{ConfigFile, EXIT_CONFIG, columns, fail, report};
-use crate::config::{self, Environment};
-use crate::operations::setup::flags::given::{Agreed, FlagConflict};
-use crate::operations::setup::flags::{Draft, SavedFile};
-use crate::pipeline::changes::lost_protection;
+use crate::flags::DocumentChecks as _;
+use crate::init::missing_exports;
+use crate::{ConfigFile, EXIT_CONFIG, columns, fail, report};
 
 const LOAD_AGAIN: &str = "To load the destination again, add --load-again";
 

@@ -4,19 +4,20 @@
 use std::path::Path;
 use std::process::ExitCode;
 
+use jetsink_base::text::counted;
+use jetsink_config::directory::SHARED_FILE;
+use jetsink_operations::arguments::WrittenTime;
+use jetsink_operations::setup::flags::Draft;
+use jetsink_operations::setup::flags::given::{Agreed, FlagRecord, GivenFlags};
+use jetsink_operations::setup::init::existing_files::{self, ExistingFile};
+use jetsink_pipeline::Until;
+
 use super::ProposalFlags;
 use super::launch::Launch;
 use super::saved::{self, ExistingPipeline};
-use crate::base::text::counted;
-use crate::cli::flags::{EXIT_USAGE, PipelineFlags};
-use crate::cli::init::{self, TableRequest};
-use crate::cli::{Done, fail, output, refuse};
-use crate::config::directory::SHARED_FILE;
-use crate::operations::arguments::WrittenTime;
-use crate::operations::setup::flags::Draft;
-use crate::operations::setup::flags::given::{Agreed, FlagRecord, GivenFlags};
-use crate::operations::setup::init::existing_files::{self, ExistingFile};
-use crate::pipeline::Until;
+use crate::flags::{DocumentChecks as _, EXIT_USAGE, PipelineFlags};
+use crate::init::{self, TableRequest};
+use crate::{Done, fail, output, refuse};
 
 const NEW_SUBJECTS: &str = "A new subject gets its table when you repeat this command. Until then, its messages wait \
     in the stream, within the stream's limits.\n";

@@ -5,11 +5,10 @@
 mod screen;
 mod view;
 
-use std::io;
 use std::mem::ManuallyDrop;
 use std::process::ExitCode;
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 
 use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyEvent, KeyModifiers};
@@ -18,7 +17,7 @@ use tokio::sync::mpsc;
 
 use self::view::View;
 use super::client::{Client, ClientError, Report};
-use crate::cli::{Done, block_on, fail};
+use crate::{Done, block_on, fail};
 
 /// The time between two requests.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

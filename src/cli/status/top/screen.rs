@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use jetsink_admin::{Status, Tone, human};
+use jetsink_base::text::on_one_line;
 use ratatui::Frame;
 use ratatui::layout::{Constraint, Layout, Rect};
 use ratatui::style::{Color, Style, Stylize as _};
@@ -11,9 +13,7 @@ use ratatui::widgets::{
 };
 
 use super::view::View;
-use crate::admin::{Status, Tone, human};
-use crate::cli::output::on_one_line;
-use crate::cli::status::text::{self, NUMBER_COLUMNS};
+use crate::status::text::{self, NUMBER_COLUMNS};
 
 /// The details have charts beside them from this width on.
 const MIN_WIDTH_FOR_CHARTS: u16 = 110;

@@ -1,9 +1,9 @@
 //! What `jetsink top` knows: the last response, and the selected pipeline.
 
+use jetsink_admin::Status;
 use tokio::time::Instant;
 
-use crate::admin::Status;
-use crate::cli::status::client::{ClientError, Report};
+use crate::status::client::{ClientError, Report};
 
 /// The state of the screen.
 #[derive(Debug)]

@@ -51,7 +51,7 @@ fn only_its_subject_rules_out_a_delete() {
 #[test]
 fn the_filter_hash_covers_conditions_and_no_other_steps() {
     let hash = |toml: &str| load(toml).unwrap().settings.gate.transform.filter_hash();
-    let of_text = |text: &str| crate::base::text::sha256_hex(text.as_bytes());
+    let of_text = |text: &str| jetsink_base::text::sha256_hex(text.as_bytes());
     assert_eq!(hash(""), of_text("[null,[]]"));
     assert_eq!(
         hash("transform.rules = [{ mask = ['payload.a'] }]"),

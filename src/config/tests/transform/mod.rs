@@ -1,15 +1,21 @@
+//! The transform, from its configuration to what a sink gets.
+
+mod deletes;
 mod filter;
 mod letter_case;
 mod reshaping;
 
+use std::error::Error as _;
 use std::path::Path;
 
-use super::*;
-use crate::config::{self, Environment, Loaded};
-use crate::delivery::{Admitted, Gate as _, Screened};
-use crate::message::record::{PayloadMode, RecordContent, RecordEncoder};
-use crate::stages::{Gate, GateError, StageError};
-use crate::testing::builders::{self, EnvelopeBuilder, envelope};
+use jetsink_delivery::{Admitted, Gate as _, Rejection, Screened};
+use jetsink_doubles::builders::{self, Deliver as _};
+use jetsink_message::envelope::builder::{EnvelopeBuilder, envelope};
+use jetsink_message::record::{PayloadMode, RecordContent, RecordEncoder};
+use jetsink_stages::transform::*;
+use jetsink_stages::{Gate, GateError};
+
+use crate::{Environment, Loaded};
 
 const BASE: &str = r#"
     nats.servers = ["nats://127.0.0.1:4222"]
@@ -20,7 +26,7 @@ const BASE: &str = r#"
 
 fn load(toml: &str) -> Result<Loaded, String> {
     let text = format!("{BASE}{toml}");
-    config::parse(&text, Path::new("t.toml"), &Environment::with([]))
+    crate::parse(&text, Path::new("t.toml"), &Environment::with([]))
         .map_err(|error| error.to_string())
 }
 
@@ -34,7 +40,7 @@ fn gate(steps: &str) -> Gate {
 }
 
 fn admitted(gate: &Gate, message: EnvelopeBuilder) -> Admitted {
-    message.received().screen(gate).admitted().unwrap()
+    jetsink_doubles::builders::admitted(message.received().screen(gate)).unwrap()
 }
 
 /// The stored body, `skipped`, or the reason and detail of the rejection.
@@ -158,12 +164,9 @@ fn a_hash_is_the_hmac_of_the_text() {
          transform.rules = [{{ hash = ['payload[*]', 'headers[\"user\"]'] }}]"
     );
     std::fs::write(&key, "short\n").unwrap();
-    assert!(matches!(
-        open(&rules),
-        Err(GateError(StageError::Transform(TransformError::HashKey(
-            HashKeyError::TooShort
-        ))))
-    ));
+    let error = open(&rules).unwrap_err();
+    let cause = error.source().unwrap().downcast_ref();
+    assert!(matches!(cause, Some(HashKeyError::TooShort)), "{error:?}");
     std::fs::write(&key, "0123456789abcdef0123456789abcdef\n").unwrap();
     // printf 17 | openssl dgst -sha256 -hmac 0123456789abcdef0123456789abcdef
     let hash = "a19d33df8b2662de1670ebae94bc03cd0d8fcf7770eb09a57aedf8e3635ab4e5";
@@ -223,10 +226,8 @@ fn a_reload_brings_no_skip_that_would_delete_the_only_copy() {
     let skipping = "transform.rules = [{ keep = 'false' }]";
     let gate = open("").unwrap();
     assert!(!gate.note_source(false));
-    assert!(matches!(
-        gate.replace(settings(skipping)),
-        Err(GateError(StageError::Transform(TransformError::SkipLoss)))
-    ));
+    let error = gate.replace(settings(skipping)).unwrap_err();
+    assert_eq!(error.to_string(), TransformError::SkipLoss.to_string());
     assert_eq!(outcome(&gate, body("x")), "x");
     let allowed = format!("{skipping}\ntransform.allow_skip_loss = true");
     gate.replace(settings(&allowed)).unwrap();
@@ -366,7 +367,7 @@ fn mistakes_in_a_rule_are_refused_with_their_key() {
 
 #[test]
 fn an_edited_body_is_strict_json_unless_set_nests_it_too_deeply() {
-    let depth = crate::base::json::MAX_DEPTH - 1;
+    let depth = jetsink_base::json::MAX_DEPTH - 1;
     let deepest = format!(r#"{{"a":{}{}}}"#, "[".repeat(depth), "]".repeat(depth));
     for (steps, is_json) in [
         (r#"set = { b = "1" }"#, true),
@@ -417,7 +418,7 @@ fn a_line_of_csv_loses_its_byte_order_mark_and_must_be_utf8() {
 fn a_condition_that_is_never_true_is_reported() {
     let gate = gate("when = 'has(payload.privat)'\nmask = ['payload.name']");
     outcome(&gate, body(r#"{"private":true,"name":"Ann"}"#));
-    let mismatches = gate.mismatches(crate::stages::watch::Horizon::Final);
+    let mismatches = gate.mismatches(jetsink_stages::watch::Horizon::Final);
     assert_eq!(
         mismatches[0].text,
         "transform.rules[0].when: has(payload.privat) is true for none of 1 message"

@@ -1,6 +1,8 @@
 //! `only`, headers, and what the steps do to a delete.
 
-use super::{admitted, body, envelope, gate, header_lines, load, outcome};
+use jetsink_message::envelope::builder::envelope;
+
+use super::{admitted, body, gate, header_lines, load, outcome};
 
 #[test]
 fn only_keeps_the_named_values_and_the_fields_of_set() {

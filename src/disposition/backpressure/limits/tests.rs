@@ -2,8 +2,9 @@
 
 use std::collections::VecDeque;
 
+use jetsink_base::backoff::Rng;
+
 use super::*;
-use crate::base::backoff::Rng;
 
 const ACCEPTED: Feedback = Feedback {
     accepted: 1,

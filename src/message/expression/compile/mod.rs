@@ -11,9 +11,7 @@ use cel::common::ast::{
     operators,
 };
 
-use super::braces;
 use super::error::{ExpressionError, Mistake, Position};
-use super::functions;
 use super::hyphens::hyphenated_paths;
 use super::item::ItemPath;
 use super::meter::steps_of_bytes;
@@ -22,7 +20,8 @@ use super::outline::{Comparison, Doubt, Literal, Operand, Outline};
 use super::program::{Aspect, Program, Variable};
 use super::syntax::{self, MAX_DEPTH, NameScope, TYPES, WrittenPath, operands, string_literal};
 use super::tree::{Connective, Element, Loop, LoopBody, Node};
-use crate::message::record::FieldPath;
+use super::{braces, functions};
+use crate::record::FieldPath;
 
 type Compiled<T = Node> = Result<T, ExpressionError>;
 

@@ -5,10 +5,10 @@ use std::mem::take;
 use cel::IdedExpr;
 
 use super::{Compiled, Compiler, Dialect};
-use crate::message::expression::error::Mistake;
-use crate::message::expression::placeholder::{self, Piece, Placeholder};
-use crate::message::expression::tree::{Insertion, Node, StringPart};
-use crate::message::expression::{braces, syntax};
+use crate::expression::error::Mistake;
+use crate::expression::placeholder::{self, Piece, Placeholder};
+use crate::expression::tree::{Insertion, Node, StringPart};
+use crate::expression::{braces, syntax};
 
 impl Compiler<'_> {
     /// `None` if the string with this id stays as it is.

@@ -4,17 +4,17 @@ use std::rc::Rc;
 
 use regex::Regex;
 
-use crate::message::expression::error::Failure;
-use crate::message::expression::meter::Meter;
-use crate::message::expression::text::Text;
-use crate::message::expression::value::Value;
+use crate::expression::error::Failure;
+use crate::expression::meter::Meter;
+use crate::expression::text::Text;
+use crate::expression::value::Value;
 
-pub(in crate::message::expression) struct Call<'call, 'a> {
-    pub(in crate::message::expression) name: &'static str,
+pub(in crate::expression) struct Call<'call, 'a> {
+    pub(in crate::expression) name: &'static str,
     /// The receiver comes first.
-    pub(in crate::message::expression) arguments: Vec<Value<'a>>,
-    pub(in crate::message::expression) pattern: Option<&'call Regex>,
-    pub(in crate::message::expression) meter: &'call Meter,
+    pub(in crate::expression) arguments: Vec<Value<'a>>,
+    pub(in crate::expression) pattern: Option<&'call Regex>,
+    pub(in crate::expression) meter: &'call Meter,
 }
 
 impl<'a> Call<'_, 'a> {

@@ -3,9 +3,9 @@
 use chrono::{DateTime, Utc};
 
 use super::{Call, Function, Outcome, global, member};
-use crate::message::expression::error::Failure;
-use crate::message::expression::output::in_seconds;
-use crate::message::expression::value::{Value, truncated};
+use crate::expression::error::Failure;
+use crate::expression::output::in_seconds;
+use crate::expression::value::{Value, truncated};
 
 /// Each entry has a name, the number of arguments in parentheses, an example and the code.
 pub(super) static FUNCTIONS: &[Function] = &[

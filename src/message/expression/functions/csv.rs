@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use super::{Call, Function, Outcome, global};
-use crate::message::expression::value::Value;
+use crate::expression::value::Value;
 
 pub(super) static FUNCTIONS: &[Function] = &[global(
     "csv.decode",

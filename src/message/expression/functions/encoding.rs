@@ -2,14 +2,14 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
+use jetsink_base::json;
+use jetsink_base::text::sha256_hex;
 
 use super::{Call, Function, Outcome, convert, global};
-use crate::base::json;
-use crate::base::text::sha256_hex;
-use crate::message::expression::error::Failure;
-use crate::message::expression::meter::steps_of;
-use crate::message::expression::output::to_json;
-use crate::message::expression::value::Value;
+use crate::expression::error::Failure;
+use crate::expression::meter::steps_of;
+use crate::expression::output::to_json;
+use crate::expression::value::Value;
 
 /// Each entry has a name, the number of arguments in parentheses, an example and the code.
 pub(super) static FUNCTIONS: &[Function] = &[

@@ -3,9 +3,9 @@
 use std::cmp::Ordering;
 
 use super::{Call, Function, Outcome, global};
-use crate::message::expression::error::Failure;
-use crate::message::expression::operators::{exact_double, negate};
-use crate::message::expression::value::Value;
+use crate::expression::error::Failure;
+use crate::expression::operators::{exact_double, negate};
+use crate::expression::value::Value;
 
 /// Each entry has a name, the number of arguments in parentheses, an example and the code.
 pub(super) static FUNCTIONS: &[Function] = &[

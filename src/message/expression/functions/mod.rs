@@ -14,12 +14,12 @@ pub(super) mod time;
 
 use std::ops::RangeInclusive;
 
+use jetsink_base::text;
 use regex::Regex;
 
 pub(super) use self::call::Call;
 use super::error::{Failure, Mistake};
 use super::value::Value;
-use crate::base::text;
 
 type Outcome<'a> = Result<Value<'a>, Failure>;
 type Implementation = for<'call, 'a> fn(&Call<'call, 'a>) -> Outcome<'a>;
@@ -168,7 +168,7 @@ pub(super) fn is_global(name: &str) -> bool {
 
 /// An example of each function that has this word in its name, or that other languages call so. The
 /// word is in lower case, and an empty one gives all functions.
-pub(crate) fn examples_for(word: &str) -> Vec<&'static str> {
+pub fn function_examples(word: &str) -> Vec<&'static str> {
     let word = word.replace('_', "");
     let synonym = SYNONYMS
         .iter()

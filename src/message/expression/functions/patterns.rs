@@ -3,9 +3,9 @@
 use regex::{Captures, Regex, RegexBuilder};
 
 use super::{Call, Constant, Function, Outcome, global, member};
-use crate::message::expression::error::{Failure, Mistake};
-use crate::message::expression::text::Text;
-use crate::message::expression::value::Value;
+use crate::expression::error::{Failure, Mistake};
+use crate::expression::text::Text;
+use crate::expression::value::Value;
 
 /// Each `\w` takes about 50 kB, since it covers all of Unicode.
 const MAX_PATTERN_BYTES: usize = 32 << 20;

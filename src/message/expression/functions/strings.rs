@@ -1,8 +1,8 @@
 //! The functions on strings. Positions count characters, from 0.
 
 use super::{Call, Function, Outcome, member};
-use crate::message::expression::error::Failure;
-use crate::message::expression::value::Value;
+use crate::expression::error::Failure;
+use crate::expression::value::Value;
 
 /// Each entry has a name, the number of arguments in parentheses, an example and the code.
 pub(super) static FUNCTIONS: &[Function] = &[

@@ -10,8 +10,9 @@ use cel::{Context, Env, Value};
 use chrono::SecondsFormat;
 use serde_json::json;
 
-use super::{Expression, Record, envelope};
-use crate::message::expression::output::in_seconds;
+use super::{Expression, Record};
+use crate::envelope::builder::envelope;
+use crate::expression::output::in_seconds;
 
 /// Each is both JSON and a literal of CEL.
 const OPERANDS: [&str; 21] = [

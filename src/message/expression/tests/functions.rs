@@ -1,6 +1,7 @@
 //! Where jetsink goes beyond the core of CEL.
 
-use super::{Expression, Item, Record, RowExpression, envelope, evaluate_on};
+use super::{Expression, Item, Record, RowExpression, evaluate_on};
+use crate::envelope::builder::envelope;
 
 const BODY: &str = r#"{"whole":21,"half":21.5,"odd":9007199254740993,"note":null,"name":"A\u006en",
     "exact":1234.123456789012345678,"huge":123456789012345678901,"price":119.90,
@@ -272,7 +273,7 @@ fn the_expressions_of_a_table_have_the_same_functions_for_each_item() {
 #[test]
 fn each_function_has_a_valid_example_and_is_in_the_reference() {
     let reference = std::fs::read_to_string("docs/reference/expressions.md").unwrap();
-    for (name, example) in crate::message::expression::functions::examples() {
+    for (name, example) in crate::expression::functions::examples() {
         assert!(Expression::parse(example).is_ok(), "{example}");
         let mentions = [format!("{name}("), format!("`{name}`")];
         assert!(

@@ -1,8 +1,8 @@
 //! The placeholders of a body.
 
 use super::super::{BodyExpression, Expression};
-use crate::message::record::Record;
-use crate::testing::builders::envelope;
+use crate::envelope::builder::envelope;
+use crate::record::Record;
 
 const READING: &str = r#"{"room":"a \"b\"","temp":31.50,"note":null,"echo":"{subject}",
     "at":"2026-03-01T10:00:00Z","items":[{"sku":"x"},{"sku":"y"}]}"#;

@@ -1,12 +1,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use jetsink_base::clock::Timestamp;
 use proptest::prelude::*;
 use serde_json::json;
 
 use super::*;
-use crate::base::clock::Timestamp;
-use crate::nats::settings::{BindMode, DeliverPolicy};
+use crate::settings::{BindMode, DeliverPolicy};
 
 const NEW: &str = "2.15.1";
 const OLD: &str = "2.9.10";

@@ -4,16 +4,16 @@
 //! third. A delivery is exactly as large as the stored message, but this method is slow.
 
 use async_nats::Message;
+use jetsink_jetstream::api::ConsumerInfo;
+use jetsink_telemetry::PullStatus;
 use serde_json::{Value, json};
 
 use super::{Read, Response, max_msg_get_bytes, request};
-use crate::jetstream::api::ConsumerInfo;
-use crate::nats::client::connect::Connection;
-use crate::nats::error::ApiError;
-use crate::nats::pulls::read_headers;
-use crate::nats::reply;
-use crate::nats::streams::stored::{Query, StreamMessage};
-use crate::telemetry::PullStatus;
+use crate::client::connect::Connection;
+use crate::error::ApiError;
+use crate::pulls::read_headers;
+use crate::reply;
+use crate::streams::stored::{Query, StreamMessage};
 
 /// The server deletes the consumer after this time if jetsink does not, in nanoseconds.
 const INACTIVE_THRESHOLD_NANOS: u64 = 5_000_000_000;
@@ -98,7 +98,7 @@ async fn pull(connection: &Connection, operation: &str) -> Result<Option<Read>, 
         let description = message.description.as_deref().unwrap_or_default();
         let status = message
             .status
-            .map(|status| PullStatus::of(status.as_u16(), description));
+            .map(|status| crate::pulls::status::classify(status.as_u16(), description));
         if let Some(stored) = stored(message) {
             return Ok(Some(Read::Done(stored)));
         }
@@ -110,7 +110,7 @@ async fn pull(connection: &Connection, operation: &str) -> Result<Option<Read>, 
 }
 
 /// Converts a delivery. Returns `None` for a status.
-pub(in crate::nats::streams) fn stored(message: Message) -> Option<StreamMessage> {
+pub(in crate::streams) fn stored(message: Message) -> Option<StreamMessage> {
     let facts = reply::parse(message.reply.as_ref()?)?;
     Some(StreamMessage {
         sequence: facts.stream_sequence,

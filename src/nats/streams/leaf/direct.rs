@@ -4,15 +4,15 @@
 //! whereas a direct get does not encode it.
 
 use async_nats::{Message, StatusCode};
+use jetsink_base::clock::Timestamp;
+use jetsink_jetstream::api::nanoseconds;
 use serde_json::Value;
 
 use super::{RESPONSE_OVERHEAD_BYTES, Read, Response, max_msg_get_bytes, request};
-use crate::base::clock::Timestamp;
-use crate::jetstream::api::nanoseconds;
-use crate::nats::client::connect::Connection;
-use crate::nats::error::ApiError;
-use crate::nats::pulls::read_headers;
-use crate::nats::streams::stored::{Query, StreamMessage};
+use crate::client::connect::Connection;
+use crate::error::ApiError;
+use crate::pulls::read_headers;
+use crate::streams::stored::{Query, StreamMessage};
 
 /// A stream stores no larger header block.
 const MAX_HEADERS_BYTES: usize = 64 << 10;

@@ -15,17 +15,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_nats::Message;
+use jetsink_jetstream::api::{Failure, StreamConfig, limit};
+use jetsink_jetstream::connection::{ConnectionSettings, JetStreamApi};
 use serde::Deserialize;
 use serde_json::Value;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::stored::{Query, StreamMessage};
-use crate::jetstream::api::{Failure, StreamConfig, limit};
-use crate::nats::client::api::saturating_usize;
-use crate::nats::client::connect::Connection;
-use crate::nats::error::ApiError;
-use crate::nats::settings::{ConnectionSettings, JetStreamApi};
+use crate::client::api::saturating_usize;
+use crate::client::connect::Connection;
+use crate::error::ApiError;
 
 /// The configuration of a stream is read again after this time.
 const STREAM_CACHE_LIFETIME: Duration = Duration::from_secs(5);
@@ -54,7 +54,7 @@ struct Cluster {
 
 /// The state of such reads, shared by all readers of one connection.
 #[derive(Debug)]
-pub(in crate::nats) struct LeafReads {
+pub(crate) struct LeafReads {
     settings: ConnectionSettings,
     streams: Mutex<BTreeMap<String, (Instant, Arc<Stream>)>>,
     for_direct_gets: Mutex<Option<Connection>>,
@@ -64,7 +64,7 @@ pub(in crate::nats) struct LeafReads {
 }
 
 impl LeafReads {
-    pub(in crate::nats) fn new(settings: &ConnectionSettings) -> Self {
+    pub(crate) fn new(settings: &ConnectionSettings) -> Self {
         Self {
             settings: ConnectionSettings {
                 name: format!("{} reader", settings.name),
@@ -78,7 +78,7 @@ impl LeafReads {
 
     /// Whether JetStream's responses can cross a leaf link. No server reports that directly, so it
     /// is assumed unless the connected server itself provides the configured JetStream.
-    pub(in crate::nats) fn may_cross_leaf(&self, connection: &Connection) -> bool {
+    pub(crate) fn may_cross_leaf(&self, connection: &Connection) -> bool {
         let server = connection.client.server_info();
         let is_elsewhere = matches!(&self.settings.api, JetStreamApi::Domain(domain) if server.domain.as_ref() != Some(domain));
         is_elsewhere || !server.jetstream

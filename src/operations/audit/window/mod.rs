@@ -12,13 +12,13 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use jetsink_base::clock::Timestamp;
+use jetsink_message::envelope::Identity;
+use jetsink_sinks_contract::{RecordTime, RecordVisitor, StoredRecord};
 use roaring::RoaringTreemap;
 
 use super::in_flight::MessagesAboveFloor;
 use super::tally::{AuditOutcome, AuditTally, AuditWarnings, MessageTrace};
-use crate::base::clock::Timestamp;
-use crate::message::envelope::Identity;
-use crate::sinks::{RecordTime, RecordVisitor, StoredRecord};
 
 /// The most sequences of a window. Each takes 24 bytes.
 pub(super) const WINDOW_SEQUENCES: u64 = 2_000_000;

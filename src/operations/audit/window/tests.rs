@@ -1,5 +1,5 @@
 use super::*;
-use crate::operations::audit::messages::sequences_between;
+use crate::audit::messages::sequences_between;
 
 /// When the stream was created.
 const CREATED: Timestamp = Timestamp(1_000_000);

@@ -6,13 +6,13 @@
 
 use std::time::Duration;
 
+use jetsink_base::error::chain;
+use jetsink_jetstream::api::{AccountInfo, StreamConfig};
+use jetsink_nats::{ApiError, Connection, NatsError, create_stream};
 use serde_json::Value;
 
 use super::streams::StreamPlan;
-use crate::base::error::chain;
-use crate::jetstream::api::{AccountInfo, StreamConfig};
-use crate::nats::{ApiError, Connection, NatsError, create_stream};
-use crate::operations::dead_letters::DlqError;
+use crate::dead_letters::DlqError;
 
 /// The largest default size of a dead-letter stream.
 pub(super) const DEFAULT_BYTES: u64 = 1 << 30;

@@ -11,36 +11,35 @@ mod size;
 mod streams;
 
 use futures_util::future::join4;
+use jetsink_base::error::chain;
+use jetsink_base::text::on_one_line;
+use jetsink_config::Settings;
+use jetsink_delivery::BoxFuture;
+use jetsink_jetstream::api::{AccountInfo, version};
+use jetsink_nats::{
+    ApiError, Connection, FactsReader, NatsError, PublisherSettings, advisory_subjects,
+    create_advisory_durable, find_capturing_stream, stream_configuration, update_stream,
+};
 use serde_json::Value;
 
 use self::creation::create;
 use self::request::AdvisoryPlan;
-pub(crate) use self::request::{ProvisionRequest, usual_stream_name};
+pub use self::request::{ProvisionRequest, usual_stream_name};
 use self::streams::{DEAD_LETTERS_NEED, StreamPlan, is_shared};
 use super::DlqError;
-use crate::base::error::chain;
-use crate::base::text::on_one_line;
-use crate::config::Settings;
-use crate::delivery::BoxFuture;
-use crate::jetstream::api::{AccountInfo, version};
-use crate::nats::ApiError;
-use crate::nats::{
-    Connection, FactsReader, NatsError, PublisherSettings, advisory_subjects,
-    create_advisory_durable, find_capturing_stream, stream_configuration, update_stream,
-};
 
 /// The result of a [`ProvisionRequest`].
 #[derive(Debug, Default)]
-pub(crate) struct ProvisionReport {
+pub struct ProvisionReport {
     /// In the order in which they happened.
-    pub(crate) events: Vec<ProvisionEvent>,
+    pub events: Vec<ProvisionEvent>,
     /// Why the dead-letter stream or the advisory stream is not ready, in this order.
-    pub(crate) errors: Vec<DlqError>,
+    pub errors: Vec<DlqError>,
 }
 
 /// A finding or a change to report. The strings are lines for the operator.
 #[derive(Debug)]
-pub(crate) enum ProvisionEvent {
+pub enum ProvisionEvent {
     /// A stream was created for these contents.
     Created {
         stream: String,
@@ -66,7 +65,7 @@ struct StreamProvisioner<'a> {
 impl ProvisionRequest {
     /// Creates the missing streams and durables. `settings` are those of the pipeline, if the
     /// operator has passed a configuration.
-    pub(crate) async fn run(
+    pub async fn run(
         &self,
         connection: &Connection,
         reader: &FactsReader,
@@ -131,7 +130,7 @@ impl ProvisionRequest {
     }
 
     /// Returns the name of the dead-letter stream that this request would create for the configuration.
-    pub(crate) async fn missing_stream(
+    pub async fn missing_stream(
         &self,
         connection: &Connection,
         settings: &Settings,
@@ -144,7 +143,7 @@ impl ProvisionRequest {
 }
 
 /// Creates the dead-letter stream of a running pipeline, unless a stream captures its subject.
-pub(crate) fn create_letter_stream(
+pub fn create_letter_stream(
     settings: Settings,
     connection: Connection,
 ) -> BoxFuture<'static, Result<(), String>> {

@@ -7,15 +7,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use jetsink_base::subject::SubjectPattern;
+use jetsink_config::Settings;
+use jetsink_nats::{PublisherSettings, advisory_durable_configuration, advisory_subjects};
+
 use super::creation::MIN_DEFAULT_BYTES;
 use super::streams::{
     DEAD_LETTERS_NEED, SHARED_BY_PIPELINES, SHARED_BY_WATCHERS, StreamPlan, command,
 };
-use crate::base::subject::SubjectPattern;
-use crate::config::Settings;
-use crate::nats::{PublisherSettings, advisory_durable_configuration, advisory_subjects};
-use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::pipelines::KnownPipeline;
+use crate::dead_letters::DlqError;
+use crate::dead_letters::pipelines::KnownPipeline;
 
 /// How long a restart of the daemon may take.
 const RESTART_TIME: Duration = Duration::from_secs(60);
@@ -26,25 +27,25 @@ const MIN_DUPLICATE_WINDOW: Duration = Duration::from_secs(300);
 /// The options of `jetsink dlq init`. An option that is not set comes from the configuration or has
 /// a default.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ProvisionRequest {
-    pub(crate) stream: Option<String>,
-    pub(crate) subjects: Vec<SubjectPattern>,
-    pub(crate) replicas: Option<u32>,
-    pub(crate) max_age: Option<Duration>,
-    pub(crate) max_bytes: Option<u64>,
-    pub(crate) duplicate_window: Option<Duration>,
-    pub(crate) without_advisories: bool,
+pub struct ProvisionRequest {
+    pub stream: Option<String>,
+    pub subjects: Vec<SubjectPattern>,
+    pub replicas: Option<u32>,
+    pub max_age: Option<Duration>,
+    pub max_bytes: Option<u64>,
+    pub duplicate_window: Option<Duration>,
+    pub without_advisories: bool,
     /// Whether any stream that captures the dead letters will do, because a daemon checks it next.
-    pub(crate) accepts_existing: bool,
+    pub accepts_existing: bool,
     /// Whether pipelines share one advisory stream, as the watchers of a directory always do.
-    pub(crate) share_advisories: bool,
+    pub share_advisories: bool,
     /// Set by [`Self::for_each`] for a pipeline of a directory.
-    pub(crate) sharing: Option<SharedStreams>,
+    pub sharing: Option<SharedStreams>,
 }
 
 /// The needs of the other pipelines of a directory, which share streams with this pipeline.
 #[derive(Clone, Debug)]
-pub(crate) struct SharedStreams {
+pub struct SharedStreams {
     /// The source streams whose dead letters go to the same stream.
     pub(super) sources: BTreeSet<String>,
     /// The subjects of each shared advisory stream, by its name. Only printed commands need them:
@@ -75,7 +76,7 @@ pub(super) struct AdvisoryPlan<'a> {
 impl ProvisionRequest {
     /// One request for each pipeline. Pipelines whose dead-letter streams would have the same name
     /// get one stream for all their subjects, since a stream is never changed once it exists.
-    pub(crate) fn for_each<'a>(
+    pub fn for_each<'a>(
         &self,
         pipelines: impl Iterator<Item = &'a KnownPipeline>,
     ) -> Result<Vec<(&'a KnownPipeline, Self)>, DlqError> {
@@ -124,7 +125,7 @@ impl ProvisionRequest {
     }
 
     /// Returns the [`commands`](Self::commands) of all pipelines, with a shared stream only once.
-    pub(crate) fn commands_for_all<'a>(
+    pub fn commands_for_all<'a>(
         &self,
         pipelines: impl Iterator<Item = &'a KnownPipeline>,
     ) -> Result<String, DlqError> {
@@ -154,7 +155,7 @@ impl ProvisionRequest {
     }
 
     /// The `nats` commands that create the same streams, one on each line.
-    pub(crate) fn commands(&self, settings: Option<&Settings>) -> Result<String, DlqError> {
+    pub fn commands(&self, settings: Option<&Settings>) -> Result<String, DlqError> {
         Ok(self.dead_letter_command(settings)? + &self.advisory_commands(settings).concat())
     }
 
@@ -309,7 +310,7 @@ impl ProvisionRequest {
 }
 
 /// The name of a pipeline's new dead-letter stream, unless the user chooses one.
-pub(crate) fn usual_stream_name(settings: &Settings) -> String {
+pub fn usual_stream_name(settings: &Settings) -> String {
     format!("{}_DLQ", settings.consumer.stream)
 }
 

@@ -5,16 +5,16 @@
 //! If the account states no storage limit, the stream is created small, enlarged to find out how
 //! much the server allows, and then resized to its share.
 
+use jetsink_base::error::chain;
+use jetsink_jetstream::api::{AccountInfo, StreamConfig};
+use jetsink_jetstream::preflight::resize_command;
+use jetsink_nats::{ApiError, Connection, NatsError, stream_configuration, update_stream};
 use serde_json::Value;
 
 use super::creation::{DEFAULT_BYTES, MAX_BYTES_TOO_LARGE, STORAGE_DIVISOR, create, lacks_storage};
 use super::streams::StreamPlan;
 use super::{ProvisionEvent, StreamProvisioner};
-use crate::base::error::chain;
-use crate::jetstream::api::{AccountInfo, StreamConfig};
-use crate::jetstream::preflight::resize_command;
-use crate::nats::{ApiError, Connection, NatsError, stream_configuration, update_stream};
-use crate::operations::dead_letters::DlqError;
+use crate::dead_letters::DlqError;
 
 /// The room that a dead letter needs in addition to its payload in Base64.
 const LETTER_OVERHEAD_BYTES: u64 = 128 << 10;

@@ -6,14 +6,14 @@
 
 use std::time::Duration;
 
+use jetsink_base::subject::SubjectPattern;
+use jetsink_base::text::quoted;
+use jetsink_jetstream::api::StreamConfig;
+use jetsink_nats::{advisory_stream, advisory_subjects};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use super::creation::MIN_DEFAULT_BYTES;
-use crate::base::subject::SubjectPattern;
-use crate::base::text::quoted;
-use crate::jetstream::api::StreamConfig;
-use crate::nats::{advisory_stream, advisory_subjects};
 
 /// The configuration fields in which an existing dead-letter stream must satisfy the plan.
 pub(super) const DEAD_LETTERS_NEED: [&str; 9] = [

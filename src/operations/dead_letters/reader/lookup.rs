@@ -5,24 +5,22 @@
 
 use std::iter::successors;
 
+use jetsink_dead_letter::{ParseError, is_newer, part_number, summarise};
+use jetsink_nats::StreamMessage;
+
 use super::parts::MAX_PART_GAP;
 use super::{LetterReader, SEARCH_RADIUS};
-use crate::dead_letter::{ParseError, is_newer, part_number, summarise};
-use crate::nats::StreamMessage;
-use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::letter::{FoundLetter, Letter};
-use crate::operations::dead_letters::selection::LetterSelection;
-use crate::operations::dead_letters::session::DlqSession;
+use crate::dead_letters::DlqError;
+use crate::dead_letters::letter::{FoundLetter, Letter};
+use crate::dead_letters::selection::LetterSelection;
+use crate::dead_letters::session::DlqSession;
 
 /// Messages that are read at a time in a search for parts.
 const SEARCH_PAGE_MESSAGES: usize = 16;
 
 /// The dead letter at a sequence. For a letter in several parts, `sequence` may be that of any
 /// part.
-pub(crate) async fn letter_at(
-    session: &mut DlqSession,
-    sequence: u64,
-) -> Result<FoundLetter, DlqError> {
+pub async fn letter_at(session: &mut DlqSession, sequence: u64) -> Result<FoundLetter, DlqError> {
     let message = session.pages.get(sequence).await?;
     complete(session, sequence, message).await
 }

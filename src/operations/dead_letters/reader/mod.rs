@@ -13,19 +13,20 @@ mod tally;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use jetsink_dead_letter::{Summary, summarise};
+use jetsink_nats::{NatsError, StreamMessage};
+
 use self::lookup::complete;
-pub(crate) use self::lookup::letter_at;
-pub(crate) use self::newest_first::newest_first;
+pub use self::lookup::letter_at;
+pub use self::newest_first::newest_first;
 use self::parts::LetterAssembler;
 use self::prefetch::Prefetch;
-pub(crate) use self::tally::{ReadTally, skipped_newer};
+pub use self::tally::{ReadTally, skipped_newer};
 use super::letter::{FoundLetter, Letter};
 use super::previewed::PreviewedLetters;
 use super::selection::{ChosenLetters, LetterSelection, OriginalMatch};
 use super::session::DlqSession;
 use super::{DlqError, separate_kept};
-use crate::dead_letter::{Summary, summarise};
-use crate::nats::{NatsError, StreamMessage};
 
 /// How many messages before and after a part jetsink searches first for the other parts. Each
 /// further search is this many times as wide.
@@ -44,7 +45,7 @@ enum ProgressUnit {
 
 /// Reads selected dead letters, the oldest first.
 #[derive(Debug)]
-pub(crate) struct LetterReader {
+pub struct LetterReader {
     selection: LetterSelection,
     /// Sequences that the operator has named. If there are any, the selection does not apply.
     named: VecDeque<u64>,
@@ -53,7 +54,7 @@ pub(crate) struct LetterReader {
     /// If set, no other dead letter is returned.
     only: Option<Arc<PreviewedLetters>>,
     /// The last sequence that a dead letter may begin at.
-    pub(crate) last: u64,
+    pub last: u64,
     /// jetsink reads later parts up to this sequence.
     parts_up_to: u64,
     /// The first sequence of the next page. `None` when everything up to `up_to` is read.
@@ -78,7 +79,7 @@ pub(crate) struct LetterReader {
 
 impl LetterReader {
     /// Creates a reader for the dead letters that the operator has chosen.
-    pub(crate) async fn chosen(
+    pub async fn chosen(
         chosen: &ChosenLetters,
         session: &mut DlqSession,
     ) -> Result<Self, DlqError> {
@@ -94,7 +95,7 @@ impl LetterReader {
     }
 
     /// Creates a reader for these sequences, in this order. It skips deleted letters.
-    pub(in crate::operations) fn in_order(sequences: Vec<u64>) -> Self {
+    pub(crate) fn in_order(sequences: Vec<u64>) -> Self {
         Self {
             total: sequences.len() as u64,
             named: sequences.into(),
@@ -104,7 +105,7 @@ impl LetterReader {
     }
 
     /// Creates a reader for all dead letters that match the selection.
-    pub(in crate::operations) async fn selected(
+    pub(crate) async fn selected(
         selection: &LetterSelection,
         session: &mut DlqSession,
     ) -> Result<Self, DlqError> {
@@ -208,7 +209,7 @@ impl LetterReader {
     }
 
     /// The next letter; `None` at the end. A named sequence without a dead letter is an error.
-    pub(crate) async fn next(
+    pub async fn next(
         &mut self,
         session: &mut DlqSession,
     ) -> Result<Option<FoundLetter>, DlqError> {

@@ -5,10 +5,10 @@ use std::cmp::Reverse;
 use std::io;
 
 use super::{LetterReader, ProgressUnit, ReadTally};
-use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::letter::Letter;
-use crate::operations::dead_letters::selection::LetterSelection;
-use crate::operations::dead_letters::session::DlqSession;
+use crate::dead_letters::DlqError;
+use crate::dead_letters::letter::Letter;
+use crate::dead_letters::selection::LetterSelection;
+use crate::dead_letters::session::DlqSession;
 
 /// The most sequences in the first window. Many commands need no other.
 const FIRST_WINDOW_SEQUENCES: usize = 250;
@@ -21,7 +21,7 @@ const WIDENING_FACTOR: u64 = 4;
 
 /// Calls `on_letter` for at most `limit` selected dead letters, the newest first. Returns the
 /// counts of read and skipped messages.
-pub(crate) async fn newest_first(
+pub async fn newest_first(
     session: &mut DlqSession,
     selection: &LetterSelection,
     limit: u64,

@@ -6,10 +6,11 @@
 
 use std::collections::VecDeque;
 
+use jetsink_dead_letter::{Form, PartId, is_newer, summarise};
+use jetsink_nats::StreamMessage;
+
 use super::ReadTally;
-use crate::dead_letter::{Form, PartId, is_newer, summarise};
-use crate::nats::StreamMessage;
-use crate::operations::dead_letters::letter::{FoundLetter, Letter};
+use crate::dead_letters::letter::{FoundLetter, Letter};
 
 /// The most letters that may wait for their next part. Beyond that, the letter that has waited
 /// longest counts as unfinished. A daemon publishes up to 256 letters concurrently.
@@ -126,11 +127,13 @@ impl LetterAssembler {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_base::clock::Timestamp;
+    use jetsink_dead_letter::{Letter as Record, Part, RecordSettings, SizeBudget, chain, render};
+    use jetsink_doubles::builders::too_large;
+    use jetsink_message::envelope::Headers;
+    use jetsink_message::envelope::builder::envelope;
+
     use super::*;
-    use crate::base::clock::Timestamp;
-    use crate::dead_letter::{Letter as Record, Part, RecordSettings, SizeBudget, chain, render};
-    use crate::message::envelope::Headers;
-    use crate::testing::builders::{envelope, too_large};
 
     /// The parts of one dead letter, stored one after the other.
     fn parts(first: u64) -> Vec<StreamMessage> {

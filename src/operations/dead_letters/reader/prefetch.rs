@@ -3,9 +3,8 @@
 use std::fmt;
 use std::ops::RangeInclusive;
 
+use jetsink_nats::{NatsError, Page, Scan, StreamPages, StreamScanner};
 use tokio_util::task::AbortOnDropHandle;
-
-use crate::nats::{NatsError, Page, Scan, StreamPages, StreamScanner};
 
 /// Nothing is prefetched after a batch with fewer messages. Its messages are probably large, so a
 /// second batch would take much memory.

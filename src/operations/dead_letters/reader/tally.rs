@@ -2,23 +2,23 @@
 //!
 //! A large dead letter is stored as several messages, its *parts*, some of which can be missing.
 
-use crate::base::text::counted;
+use jetsink_base::text::counted;
 
 /// The number of messages that were read, and the numbers of those skipped, by cause.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct ReadTally {
+pub struct ReadTally {
     /// All stored messages that were read.
-    pub(crate) messages: u64,
+    pub messages: u64,
     /// Messages that are not dead letters.
-    pub(crate) non_letters: u64,
+    pub non_letters: u64,
     /// The sequences of the first three such messages, as examples. An unused slot is 0.
     named: [u64; 3],
     /// Dead letters in a later version of the format, and their parts.
-    pub(crate) newer: u64,
+    pub newer: u64,
     /// Dead letters that lack the payload or the headers that the operator's filter needs.
-    pub(crate) unsearched: u64,
+    pub unsearched: u64,
     /// Dead letters for which the expression of the selection fails.
-    pub(crate) without_result: u64,
+    pub without_result: u64,
     /// Dead letters whose later parts are missing.
     pub(super) unfinished: u64,
     /// Later parts whose first part was not found. If a stream is read in several ranges, one range
@@ -29,17 +29,17 @@ pub(crate) struct ReadTally {
 
 impl ReadTally {
     /// Dead letters that lack a part, and later parts whose letter was not found.
-    pub(crate) fn incomplete(&self) -> u64 {
+    pub fn incomplete(&self) -> u64 {
         self.unfinished.saturating_add_signed(self.orphans.max(0))
     }
 
     /// Whether the stream has messages, and none of them is a dead letter.
-    pub(crate) const fn has_only_non_letters(&self) -> bool {
+    pub const fn has_only_non_letters(&self) -> bool {
         self.non_letters > 0 && self.non_letters == self.messages
     }
 
     /// Remarks for the operator, one line each.
-    pub(crate) fn remarks(&self, stream: &str) -> Vec<String> {
+    pub fn remarks(&self, stream: &str) -> Vec<String> {
         let mut remarks = Vec::new();
         let [first, ..] = self.named;
         if self.non_letters == 1 {
@@ -82,7 +82,7 @@ impl ReadTally {
     }
 
     /// The remarks about dead letters that the selection could not decide on.
-    pub(crate) fn search_remarks(&self) -> Vec<String> {
+    pub fn search_remarks(&self) -> Vec<String> {
         let mut remarks = Vec::new();
         if self.unsearched > 0 {
             remarks.push(format!(
@@ -110,7 +110,7 @@ impl ReadTally {
 }
 
 /// The remark about messages in a later version of the format.
-pub(crate) fn skipped_newer(count: u64) -> String {
+pub fn skipped_newer(count: u64) -> String {
     format!(
         "skipped {} made by a newer jetsink; use that version for such dead letters",
         counted(count, "message")

@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
+use jetsink_base::backoff::{Backoff, Rng};
+use jetsink_jetstream::api::StreamConfig;
+use jetsink_nats::{ApiError, LOCK_LIFETIME, LockConsumer, LockOwner, NatsError};
 use tokio::time::{Instant, sleep};
 
 use super::lease::HeldLock;
 use super::{Locking, RedriveLock, holder};
-use crate::base::backoff::{Backoff, Rng};
-use crate::jetstream::api::StreamConfig;
-use crate::nats::{ApiError, LOCK_LIFETIME, LockConsumer, LockOwner, NatsError};
-use crate::operations::dead_letters::session::DlqSession;
-use crate::operations::dead_letters::{DlqError, OverlapError};
-use crate::operations::redrive::RedriveRequest;
+use crate::dead_letters::session::DlqSession;
+use crate::dead_letters::{DlqError, OverlapError};
+use crate::redrive::RedriveRequest;
 
 const BACKOFF: Backoff = Backoff::between(Duration::from_millis(100), Duration::from_secs(1));
 /// How long the requests for the lock may keep failing, as they do during an election.

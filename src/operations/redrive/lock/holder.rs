@@ -1,8 +1,9 @@
 //! Describes a redrive in its lock, so that a redrive that waits can name it.
 
-use crate::base::clock::{Clock as _, SystemClock};
-use crate::base::text::{on_one_line, shell_word};
-use crate::operations::dead_letters::selection::ChosenLetters;
+use jetsink_base::clock::{Clock as _, SystemClock};
+use jetsink_base::text::{on_one_line, shell_word};
+
+use crate::dead_letters::selection::ChosenLetters;
 
 const PREFIX: &str = "The lock of jetsink dlq redrive: ";
 const MAX_DESCRIPTION_BYTES: usize = 1000;
@@ -70,7 +71,7 @@ fn shortened(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::operations::dead_letters::selection::LetterSelection;
+    use crate::dead_letters::selection::LetterSelection;
 
     #[test]
     fn a_description_has_no_text_of_a_message_and_is_cut_to_its_limit() {

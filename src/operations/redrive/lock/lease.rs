@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
+use jetsink_nats::{LOCK_LIFETIME, LockConsumer, LockOwner};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
-
-use crate::nats::{LOCK_LIFETIME, LockConsumer, LockOwner};
 
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 /// The redrive stops writing this long before the lock could expire, so that its last writes end

@@ -9,15 +9,16 @@ pub(super) mod lease;
 
 use std::time::Duration;
 
+use jetsink_base::clock::Timestamp;
+
 pub(super) use self::acquire::acquire;
 use self::lease::HeldLock;
-use crate::base::clock::Timestamp;
-use crate::operations::dead_letters::OverlapError;
-use crate::operations::dead_letters::letter::Letter;
+use crate::dead_letters::OverlapError;
+use crate::dead_letters::letter::Letter;
 
 /// Whether a redrive asks for the lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Locking {
+pub enum Locking {
     WaitForLock,
     WithoutLock,
 }
@@ -74,8 +75,9 @@ impl RedriveLock {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_dead_letter::Summary;
+
     use super::*;
-    use crate::dead_letter::Summary;
 
     const HOUR: Duration = Duration::from_secs(3600);
 

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use jetsink_nats::LOCK_LIFETIME;
 use tokio::time::Instant;
 
 use super::redrive::RunPlan;
 use super::world::ModelWorld;
-use crate::nats::LOCK_LIFETIME;
-use crate::operations::redrive::lock::lease::Lease;
+use crate::redrive::lock::lease::Lease;
 
 #[derive(Clone, Copy)]
 pub(super) struct Overlap {

@@ -2,23 +2,23 @@
 
 use std::time::Duration;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_message::envelope::Identity;
 use tokio::time::Instant;
 
 use super::Violation;
 use super::overlap::Overlap;
 use super::rules::GuideRules;
 use super::world::{DURABLE, ModelMessage, ModelWorld, SubjectLayout};
-use crate::base::clock::Timestamp;
-use crate::message::envelope::Identity;
-use crate::operations::redrive::Safety;
-use crate::operations::redrive::destinations::keeps_current_values;
-use crate::operations::redrive::overwrites::conflict::Remedy;
-use crate::operations::redrive::overwrites::order::interleave;
-use crate::operations::redrive::overwrites::versions::{
+use crate::redrive::Safety;
+use crate::redrive::destinations::keeps_current_values;
+use crate::redrive::overwrites::conflict::Remedy;
+use crate::redrive::overwrites::order::interleave;
+use crate::redrive::overwrites::versions::{
     LetterFacts, MessageFacts, TargetVersions, TargetWrite, VersionRules, WritePath,
 };
-use crate::operations::redrive::pacing::budget::CopyBudget;
-use crate::operations::redrive::pacing::demand::CopyDemand;
+use crate::redrive::pacing::budget::CopyBudget;
+use crate::redrive::pacing::demand::CopyDemand;
 
 const STALL_SECONDS: u64 = 60;
 

@@ -1,7 +1,7 @@
 //! The rules of the guide, stated directly on the model and without the code under test.
 
 use super::world::{ModelLetter, ModelMessage, ModelWorld, SubjectLayout};
-use crate::operations::redrive::overwrites::versions::WritePath;
+use crate::redrive::overwrites::versions::WritePath;
 
 /// What the rules can know about one redrive.
 pub(super) struct GuideRules {

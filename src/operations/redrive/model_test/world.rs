@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use jetsink_base::backoff::Rng;
+use jetsink_base::clock::Timestamp;
+use jetsink_jetstream::api::{ConsumerInfo, StreamConfig, StreamInfo, limit};
+
 use super::Violation;
-use crate::base::clock::Timestamp;
-use crate::disposition::Rng;
-use crate::jetstream::api::{ConsumerInfo, StreamConfig, StreamInfo, limit};
-use crate::operations::redrive::pacing::usage::{ConsumerPosition, StreamUsage};
+use crate::redrive::pacing::usage::{ConsumerPosition, StreamUsage};
 
 pub(super) const DURABLE: &str = "mirror";
 const MAX_AGE_SECONDS: u64 = 16;

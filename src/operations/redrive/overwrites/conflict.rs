@@ -2,10 +2,11 @@
 //! advice for the operator. A message's *target* is what its write replaces in the sink, such as a
 //! row or a key.
 
-use crate::base::text::on_one_line;
-use crate::message::envelope::SourceNames;
-use crate::operations::redrive::Safety;
-use crate::operations::redrive::recipients::PIPELINE_FILE;
+use jetsink_base::text::on_one_line;
+use jetsink_message::envelope::SourceNames;
+
+use crate::redrive::Safety;
+use crate::redrive::recipients::PIPELINE_FILE;
 
 /// Why a message must not be written now. The numbers are sequences of the source stream.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -19,6 +19,11 @@ pub(super) mod versions;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_dead_letter::Summary;
+use jetsink_message::envelope::{Envelope, Identity};
+use jetsink_message::record::Record;
+use jetsink_nats::Confirmed;
 use tokio::time::Instant;
 
 use self::conflict::OverwriteConflict;
@@ -28,14 +33,9 @@ use self::versions::{TargetVersions, TargetWrite, version_of};
 use super::pass::PendingLetter;
 use super::recipients::advice_against_copy;
 use super::{RedriveRequest, RedriveRoute, Safety};
-use crate::base::clock::Timestamp;
-use crate::dead_letter::Summary;
-use crate::message::envelope::{Envelope, Identity};
-use crate::message::record::Record;
-use crate::nats::Confirmed;
-use crate::operations::dead_letters::session::DlqSession;
-use crate::operations::dead_letters::{DlqError, KeepReason};
-use crate::operations::message::OperationMessage;
+use crate::dead_letters::session::DlqSession;
+use crate::dead_letters::{DlqError, KeepReason};
+use crate::message::OperationMessage;
 
 /// The checks of all pipelines in whose sinks the last write wins.
 pub(super) struct OverwriteChecks {

@@ -10,6 +10,16 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_base::error::chain;
+use jetsink_base::reason::Stage;
+use jetsink_base::subject::{partition_of, without_partition};
+use jetsink_config::Settings;
+use jetsink_dead_letter::{Recovered, Summary};
+use jetsink_jetstream::api::{ConsumerConfig, ConsumerInfo};
+use jetsink_message::envelope::{Envelope, Identity, SourceNames};
+use jetsink_message::record::Record;
+use jetsink_nats::{FactsReader, NatsError, StreamMessage, StreamScanner};
 use tokio::time::Instant;
 
 use super::conflict::{OverwriteConflict, UnknownTargets};
@@ -18,21 +28,11 @@ use super::versions::{
     LetterFacts, MessageFacts, TargetVersions, TargetWrite, VersionRules, WriteDecision, WritePath,
     version_of,
 };
-use crate::base::clock::Timestamp;
-use crate::base::error::chain;
-use crate::base::reason::Stage;
-use crate::base::subject::{partition_of, without_partition};
-use crate::config::Settings;
-use crate::dead_letter::{Recovered, Summary};
-use crate::jetstream::api::{ConsumerConfig, ConsumerInfo};
-use crate::message::envelope::{Envelope, Identity, SourceNames};
-use crate::message::record::Record;
-use crate::nats::{FactsReader, NatsError, StreamMessage, StreamScanner};
-use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::original::original_in_letter;
-use crate::operations::dead_letters::session::DlqSession;
-use crate::operations::message::OperationMessage;
-use crate::operations::redrive::{RedriveRequest, RedriveRoute, Safety, partition_of_durable};
+use crate::dead_letters::DlqError;
+use crate::dead_letters::original::original_in_letter;
+use crate::dead_letters::session::DlqSession;
+use crate::message::OperationMessage;
+use crate::redrive::{RedriveRequest, RedriveRoute, Safety, partition_of_durable};
 
 /// A read of the stream's new messages serves the checks for as long as it took, within these
 /// bounds. So a distant server does not cost a round trip for each letter.

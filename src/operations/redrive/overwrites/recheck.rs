@@ -1,13 +1,13 @@
 //! Repeats the check of a message that has waited in a batch, or whose write is tried again.
 
 use super::{OverwriteChecks, OverwriteVerdict};
-use crate::operations::dead_letters::KeepReason;
-use crate::operations::dead_letters::session::DlqSession;
+use crate::dead_letters::KeepReason;
+use crate::dead_letters::session::DlqSession;
 
 impl OverwriteChecks {
     /// Updates the verdict of [`check_write`](Self::check_write) with the messages that have
     /// arrived since.
-    pub(in crate::operations::redrive) async fn check_again(
+    pub(in crate::redrive) async fn check_again(
         &mut self,
         session: &DlqSession,
         verdict: &mut OverwriteVerdict,

@@ -1,20 +1,21 @@
 //! Checks the pipelines whose files the redrive does not have. Their durables and their dead letters
 //! record whether the last write wins, but not what a message's target is.
 
+use jetsink_dead_letter::Summary;
+use jetsink_jetstream::api::ConsumerInfo;
+use jetsink_nats::FactsReader;
+use jetsink_pipeline::changes::PipelineRecord;
+
 use super::newer_messages::NewerMessageCheck;
 use super::survey::add_letters;
-use crate::dead_letter::Summary;
-use crate::jetstream::api::ConsumerInfo;
-use crate::nats::FactsReader;
-use crate::operations::dead_letters::DlqError;
-use crate::operations::redrive::Safety;
-use crate::operations::redrive::pass::RedrivePass;
-use crate::pipeline::changes::PipelineRecord;
+use crate::dead_letters::DlqError;
+use crate::redrive::Safety;
+use crate::redrive::pass::RedrivePass;
 
 impl RedrivePass<'_> {
     /// Adds a check for each of these consumers of `stream` whose record asks for one. Call it before
     /// the first copy goes to that stream.
-    pub(in crate::operations::redrive) async fn check_recorded(
+    pub(in crate::redrive) async fn check_recorded(
         &mut self,
         stream: &str,
         consumers: &[ConsumerInfo],
@@ -37,13 +38,13 @@ impl RedrivePass<'_> {
     }
 
     /// Whether the letter asks for a check that neither a file nor a record has given it.
-    pub(in crate::operations::redrive) fn lacks_check(&self, letter: &Summary) -> bool {
+    pub(in crate::redrive) fn lacks_check(&self, letter: &Summary) -> bool {
         letter.last_write_wins
             && self.session.pipelines.of_letter(letter).is_err()
             && self.overwrites.check_of(self.session, letter).is_none()
     }
 
-    pub(in crate::operations::redrive) async fn check_without_file(
+    pub(in crate::redrive) async fn check_without_file(
         &mut self,
         stream: &str,
         durables: &[&ConsumerInfo],

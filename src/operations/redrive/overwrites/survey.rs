@@ -6,16 +6,16 @@
 
 use std::ops::Range;
 
+use jetsink_message::envelope::Identity;
 use roaring::RoaringTreemap;
 
 use super::order::interleave;
 use super::versions::LetterFacts;
-use crate::message::envelope::Identity;
-use crate::operations::dead_letters::letter::FoundLetter;
-use crate::operations::dead_letters::reader::{LetterReader, ReadTally};
-use crate::operations::dead_letters::selection::LetterSelection;
-use crate::operations::dead_letters::{DlqError, separate_kept};
-use crate::operations::redrive::pass::RedrivePass;
+use crate::dead_letters::letter::FoundLetter;
+use crate::dead_letters::reader::{LetterReader, ReadTally};
+use crate::dead_letters::selection::LetterSelection;
+use crate::dead_letters::{DlqError, separate_kept};
+use crate::redrive::pass::RedrivePass;
 
 /// The most letters to survey, which take about 1 GiB. A dead-letter stream of the default size
 /// holds under a million letters.
@@ -31,7 +31,7 @@ struct SurveyedLetter {
 }
 
 /// Returns the chosen letters in the order for sending, and the counts of what was read.
-pub(in crate::operations::redrive) async fn survey(
+pub(in crate::redrive) async fn survey(
     pass: &mut RedrivePass<'_>,
     mut letters: LetterReader,
 ) -> Result<(LetterReader, ReadTally), DlqError> {

@@ -1,17 +1,16 @@
 //! Computes the *target* of a message: a hash of what its write replaces, such as a row or a key.
 //! Where the targets are not known, all messages count as having the same one.
 
+use jetsink_base::error::chain;
+use jetsink_config::Settings;
+use jetsink_message::envelope::Envelope;
+use jetsink_message::record::Record;
+use jetsink_pipeline::sink_of;
+use jetsink_sinks_contract::{LastWriteWins, LateWrite};
+
 use super::conflict::UnknownTargets;
-use crate::base::error::chain;
-use crate::config::Settings;
-use crate::message::envelope::Envelope;
-use crate::message::record::Record;
-use crate::operations::dead_letters::DlqError;
-use crate::operations::preview::{
-    PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
-};
-use crate::pipeline::sink_of;
-use crate::sinks::{LastWriteWins, LateWrite};
+use crate::dead_letters::DlqError;
+use crate::preview::{PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck};
 
 /// How the target of a message is computed.
 pub(super) struct Targets {

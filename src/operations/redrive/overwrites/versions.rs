@@ -10,12 +10,12 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use jetsink_base::clock::Timestamp;
+use jetsink_message::envelope::Identity;
 use roaring::RoaringTreemap;
 
 use super::conflict::OverwriteConflict;
-use crate::base::clock::Timestamp;
-use crate::message::envelope::Identity;
-use crate::operations::redrive::Safety;
+use crate::redrive::Safety;
 
 /// The most targets to track, which take about 100 MiB.
 const MAX_TARGETS: usize = 3_500_000;

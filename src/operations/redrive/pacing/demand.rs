@@ -7,12 +7,12 @@ use std::sync::Arc;
 use roaring::RoaringTreemap;
 
 use super::room::Amount;
-use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::previewed::PreviewedLetters;
-use crate::operations::dead_letters::reader::LetterReader;
-use crate::operations::dead_letters::selection::{ChosenLetters, LetterSelection};
-use crate::operations::dead_letters::session::DlqSession;
-use crate::operations::redrive::RedriveRequest;
+use crate::dead_letters::DlqError;
+use crate::dead_letters::previewed::PreviewedLetters;
+use crate::dead_letters::reader::LetterReader;
+use crate::dead_letters::selection::{ChosenLetters, LetterSelection};
+use crate::dead_letters::session::DlqSession;
+use crate::redrive::RedriveRequest;
 
 /// An estimate for the subject and the headers of a copy.
 const HEADER_BYTES: u64 = 400;

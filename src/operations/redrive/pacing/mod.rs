@@ -15,6 +15,10 @@ mod window;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use jetsink_base::text::{counted, on_one_line};
+use jetsink_dead_letter::Summary;
+use jetsink_jetstream::api::StreamInfo;
+use jetsink_nats::StreamPages;
 use tokio::time::{Instant, sleep};
 
 use self::budget::{CopyBudget, LackOfRoom};
@@ -23,13 +27,9 @@ use self::room::{Amount, MAX_OVERHEAD_BYTES};
 use self::tail::UnreadTail;
 use self::usage::{StreamUsage, measure_tail};
 use super::pass::RedrivePass;
-use crate::base::text::{counted, on_one_line};
-use crate::dead_letter::Summary;
-use crate::jetstream::api::StreamInfo;
-use crate::nats::StreamPages;
-use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::session::DlqSession;
-use crate::operations::message::OperationMessage;
+use crate::dead_letters::DlqError;
+use crate::dead_letters::session::DlqSession;
+use crate::message::OperationMessage;
 
 /// The redrive gives up if the awaited consumer makes no progress for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);

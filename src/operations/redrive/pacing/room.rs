@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
-use crate::jetstream::api::{StreamConfig, StreamInfo, limit};
-use crate::operations::redrive::destinations::keeps_current_values;
+use jetsink_jetstream::api::{StreamConfig, StreamInfo, limit};
+
+use crate::redrive::destinations::keeps_current_values;
 
 /// With a `max_age` below this, a redrive publishes only as fast as the durables acknowledge.
 const SHORT_AGE: Duration = Duration::from_secs(3600);

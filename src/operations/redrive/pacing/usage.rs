@@ -4,14 +4,15 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
+use jetsink_base::clock::{Clock as _, SystemClock, Timestamp};
+use jetsink_jetstream::api::{ConsumerInfo, StreamInfo};
+use jetsink_jetstream::preflight::FetchResult;
+use jetsink_nats::{FactsReader, NatsError, StreamPages, StreamScanner};
+
 use super::room::{MAX_OVERHEAD_BYTES, MIN_OVERHEAD_BYTES};
 use super::tail::UnreadTail;
-use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::jetstream::api::{ConsumerInfo, StreamInfo};
-use crate::jetstream::preflight::FetchResult;
-use crate::nats::{FactsReader, NatsError, StreamPages, StreamScanner};
-use crate::operations::dead_letters::session::DlqSession;
-use crate::operations::redrive::message::wire_bytes;
+use crate::dead_letters::session::DlqSession;
+use crate::redrive::message::wire_bytes;
 
 /// How many of a stream's oldest messages are measured.
 const MEASURED_OLD_MESSAGES: usize = 256;

@@ -11,11 +11,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_jetstream::api::{ConsumerInfo, nanoseconds};
 use tokio::time::Instant;
 
 use super::usage::StreamUsage;
-use crate::base::clock::Timestamp;
-use crate::jetstream::api::{ConsumerInfo, nanoseconds};
 
 const MAX_ROUND_MESSAGES: u64 = 1024;
 /// Rounds grow while they take less than this fraction of `max_age`.
@@ -184,9 +184,10 @@ fn is_active(info: &ConsumerInfo, now: Timestamp) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_jetstream::api::StreamInfo;
+
     use super::*;
-    use crate::jetstream::api::StreamInfo;
-    use crate::operations::redrive::pacing::usage::ConsumerPosition;
+    use crate::redrive::pacing::usage::ConsumerPosition;
 
     /// Begins a round at a stream that ends at sequence 9, and returns its size.
     fn round(window: &mut ExpiryWindow, info: ConsumerInfo, now: Instant) -> u64 {

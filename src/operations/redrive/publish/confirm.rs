@@ -6,19 +6,19 @@
 
 use std::collections::BTreeMap;
 
+use jetsink_base::text::on_one_line;
+use jetsink_dead_letter::Summary;
+use jetsink_nats::{Answer, Confirmed, Refused, Stored, Ticket, WrongStream};
 use tokio::time::Instant;
 
 use super::{CopyPublisher, UnconfirmedCopy, must_go_alone};
-use crate::base::text::on_one_line;
-use crate::dead_letter::Summary;
-use crate::nats::{Answer, Confirmed, Refused, Stored, Ticket, WrongStream};
-use crate::operations::dead_letters::DlqError;
-use crate::operations::message::OperationMessage;
-use crate::operations::redrive::copies::KnownCopy;
-use crate::operations::redrive::destinations::{AddressedMessage, InvalidConfirmation};
-use crate::operations::redrive::message::COUNT_HEADER;
-use crate::operations::redrive::pass::{RedrivePass, RedrivenLetter};
-use crate::operations::redrive::verdicts::Verdicts;
+use crate::dead_letters::DlqError;
+use crate::message::OperationMessage;
+use crate::redrive::copies::KnownCopy;
+use crate::redrive::destinations::{AddressedMessage, InvalidConfirmation};
+use crate::redrive::message::COUNT_HEADER;
+use crate::redrive::pass::{RedrivePass, RedrivenLetter};
+use crate::redrive::verdicts::Verdicts;
 
 /// After this many refusals in a row jetsink stops: the cause is not a single dead letter.
 const MAX_REFUSALS_IN_A_ROW: u32 = 20;
@@ -45,7 +45,7 @@ impl UnconfirmedCopy {
 
 impl CopyPublisher {
     /// Awaits all confirmations, and deletes the dead letters whose messages are confirmed.
-    pub(in crate::operations::redrive) async fn confirm(
+    pub(in crate::redrive) async fn confirm(
         &mut self,
         pass: &mut RedrivePass<'_>,
     ) -> Result<(), DlqError> {
@@ -151,7 +151,7 @@ impl CopyPublisher {
     }
 
     /// With `--wait`: waits until the pipeline has accepted or rejected what was sent.
-    pub(in crate::operations::redrive) async fn await_verdicts(
+    pub(in crate::redrive) async fn await_verdicts(
         &mut self,
         pass: &mut RedrivePass<'_>,
     ) -> Result<(), DlqError> {

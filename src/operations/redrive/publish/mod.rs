@@ -11,6 +11,11 @@ mod unselected;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use jetsink_base::clock::{Clock as _, SystemClock};
+use jetsink_base::subject::SubjectPattern;
+use jetsink_dead_letter::{Recovered, Summary};
+use jetsink_message::envelope::{Origin, RequestKey};
+use jetsink_nats::{Confirmed, ReadAhead, Requests, Ticket};
 use roaring::RoaringTreemap;
 
 use super::audience::Audience;
@@ -27,17 +32,12 @@ use super::recipients::Recipients;
 use super::skips::SkipPredictor;
 use super::verdicts::Verdicts;
 use super::{Prediction, RedriveDestination, edit};
-use crate::base::clock::{Clock as _, SystemClock};
-use crate::base::subject::SubjectPattern;
-use crate::dead_letter::{Recovered, Summary};
-use crate::message::envelope::{Origin, RequestKey};
-use crate::nats::{Confirmed, ReadAhead, Requests, Ticket};
-use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::letter::{FoundLetter, Letter};
-use crate::operations::dead_letters::original::original_in_letter;
-use crate::operations::dead_letters::selection::ChosenLetters;
-use crate::operations::dead_letters::session::DlqSession;
-use crate::operations::message::OperationMessage;
+use crate::dead_letters::DlqError;
+use crate::dead_letters::letter::{FoundLetter, Letter};
+use crate::dead_letters::original::original_in_letter;
+use crate::dead_letters::selection::ChosenLetters;
+use crate::dead_letters::session::DlqSession;
+use crate::message::OperationMessage;
 
 /// How many dead letters may be published and not yet deleted.
 const MAX_IN_FLIGHT: usize = 500;

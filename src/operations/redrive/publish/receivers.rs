@@ -1,18 +1,19 @@
 //! Checks who would get the *copy* of a rejected message. The letter's own durable must get and
 //! accept it, and no other durable may get the message a second time.
 
+use jetsink_base::reason::Stage;
+use jetsink_base::text::on_one_line;
+use jetsink_dead_letter::Summary;
+use jetsink_stages::authenticity::Authenticity;
+
 use super::CopyPublisher;
-use crate::base::reason::Stage;
-use crate::base::text::on_one_line;
-use crate::dead_letter::Summary;
-use crate::operations::dead_letters::DlqError;
-use crate::operations::dead_letters::session::DlqSession;
-use crate::operations::message::OperationMessage;
-use crate::operations::redrive::audience::Repeat;
-use crate::operations::redrive::destinations::CopyRoute;
-use crate::operations::redrive::pass::RedrivePass;
-use crate::operations::redrive::recipients::{MissReason, is_from_watcher};
-use crate::stages::authenticity::Authenticity;
+use crate::dead_letters::DlqError;
+use crate::dead_letters::session::DlqSession;
+use crate::message::OperationMessage;
+use crate::redrive::audience::Repeat;
+use crate::redrive::destinations::CopyRoute;
+use crate::redrive::pass::RedrivePass;
+use crate::redrive::recipients::{MissReason, is_from_watcher};
 
 const ALLOW_REPEATS: &str = "--allow-repeats sends it anyway";
 const LOADED_AGAIN: &str = "--load-again has delivered the original since this rejection, so the destination may have it; \

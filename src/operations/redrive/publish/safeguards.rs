@@ -2,16 +2,17 @@
 //! replace a newer value, in a key-value bucket or in a pipeline's sink. Nor may it make the
 //! stream's limits remove an unread message.
 
+use jetsink_dead_letter::Summary;
+
 use super::CopyPublisher;
-use crate::dead_letter::Summary;
-use crate::operations::dead_letters::DlqError;
-use crate::operations::message::OperationMessage;
-use crate::operations::redrive::Safety;
-use crate::operations::redrive::destinations::CopyRoute;
-use crate::operations::redrive::overwrites::OverwriteVerdict;
-use crate::operations::redrive::pacing::Pacing;
-use crate::operations::redrive::pass::RedrivePass;
-use crate::operations::redrive::recipients::advice_against_copy;
+use crate::dead_letters::DlqError;
+use crate::message::OperationMessage;
+use crate::redrive::Safety;
+use crate::redrive::destinations::CopyRoute;
+use crate::redrive::overwrites::OverwriteVerdict;
+use crate::redrive::pacing::Pacing;
+use crate::redrive::pass::RedrivePass;
+use crate::redrive::recipients::advice_against_copy;
 
 impl CopyPublisher {
     /// Adds the checks for the durables that get the copy, and whose files the redrive does not have.

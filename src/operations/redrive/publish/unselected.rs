@@ -5,27 +5,27 @@
 //! publishes for one of them reaches the others too. If their letters stayed, each later redrive
 //! would deliver the message to all of them again.
 
+use jetsink_dead_letter::Summary;
+use jetsink_message::envelope::Origin;
+use jetsink_nats::StreamMessage;
 use roaring::RoaringTreemap;
 
 use super::{CopyPublisher, MAX_IN_FLIGHT, origin};
-use crate::dead_letter::Summary;
-use crate::message::envelope::Origin;
-use crate::nats::StreamMessage;
-use crate::operations::dead_letters::durables::CountsByDurable;
-use crate::operations::dead_letters::letter::Letter;
-use crate::operations::dead_letters::previewed::PreviewedLetters;
-use crate::operations::dead_letters::reader::LetterReader;
-use crate::operations::dead_letters::selection::LetterSelection;
-use crate::operations::dead_letters::session::DlqSession;
-use crate::operations::dead_letters::{DlqError, separate_kept};
-use crate::operations::redrive::copies::KnownCopy;
-use crate::operations::redrive::message::original_id;
-use crate::operations::redrive::pass::{RedrivePass, RedrivenLetter};
+use crate::dead_letters::durables::CountsByDurable;
+use crate::dead_letters::letter::Letter;
+use crate::dead_letters::previewed::PreviewedLetters;
+use crate::dead_letters::reader::LetterReader;
+use crate::dead_letters::selection::LetterSelection;
+use crate::dead_letters::session::DlqSession;
+use crate::dead_letters::{DlqError, separate_kept};
+use crate::redrive::copies::KnownCopy;
+use crate::redrive::message::original_id;
+use crate::redrive::pass::{RedrivePass, RedrivenLetter};
 
 impl CopyPublisher {
     /// Reports which unselected letters the copies can replace, before the operator is asked to
     /// confirm.
-    pub(in crate::operations::redrive) async fn preview_unselected(
+    pub(in crate::redrive) async fn preview_unselected(
         &mut self,
         session: &mut DlqSession,
         selected: &PreviewedLetters,
@@ -47,7 +47,7 @@ impl CopyPublisher {
     /// Deletes the letters outside `selected` whose durables get a confirmed copy. Letters that
     /// were stored after the redrive began are not read, because they can be rejections of the
     /// copies.
-    pub(in crate::operations::redrive) async fn replace_unselected(
+    pub(in crate::redrive) async fn replace_unselected(
         &mut self,
         pass: &mut RedrivePass<'_>,
         selected: &RoaringTreemap,

@@ -2,14 +2,14 @@
 
 use std::fmt;
 
-use crate::message::proposal::column::ProposedColumn;
+use jetsink_message::proposal::column::ProposedColumn;
 
 /// The lines of the section, in their order.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ColumnLines(Vec<ColumnLine>);
+pub struct ColumnLines(Vec<ColumnLine>);
 
 #[derive(Clone, Debug)]
-pub(crate) enum ColumnLine {
+pub enum ColumnLine {
     Column(ProposedColumn),
     /// A column in a comment, which the user can turn on.
     Disabled(ProposedColumn),
@@ -38,19 +38,19 @@ impl ColumnLines {
         self.0.extend(other.0);
     }
 
-    pub(crate) fn lines(&self) -> &[ColumnLine] {
+    pub fn lines(&self) -> &[ColumnLine] {
         &self.0
     }
 
     /// Returns the columns that are in effect.
-    pub(crate) fn columns(&self) -> impl Iterator<Item = &ProposedColumn> {
+    pub fn columns(&self) -> impl Iterator<Item = &ProposedColumn> {
         self.0.iter().filter_map(ColumnLine::column)
     }
 }
 
 impl ColumnLine {
     /// Returns the column, unless the line is a comment.
-    pub(crate) const fn column(&self) -> Option<&ProposedColumn> {
+    pub const fn column(&self) -> Option<&ProposedColumn> {
         match self {
             Self::Column(column) => Some(column),
             Self::Disabled(_) | Self::Comment(_) => None,

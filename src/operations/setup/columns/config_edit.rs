@@ -6,14 +6,14 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{MetadataExt as _, fchown};
 use std::path::{Path, PathBuf};
 
+use jetsink_base::input::{Input, InputError, SMALL_FILE, decode, expand_home};
+use jetsink_message::proposal::column::ProposedColumn;
 use tempfile::NamedTempFile;
 
 use super::insert_columns::with_columns;
-use crate::base::input::{Input, InputError, SMALL_FILE, decode, expand_home};
-use crate::message::proposal::column::ProposedColumn;
 
 /// A change of a file that is known to be possible. Nothing is changed before [`save`](Self::save).
-pub(crate) struct ConfigEdit {
+pub struct ConfigEdit {
     /// The file behind any symbolic links.
     path: PathBuf,
     before: Vec<u8>,
@@ -24,7 +24,7 @@ pub(crate) struct ConfigEdit {
 
 /// Why jetsink does not change a file.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum EditError {
+pub enum EditError {
     #[error("it is not a TOML file in UTF-8 with a section for its own sink")]
     Unsuitable,
     #[error(transparent)]
@@ -38,7 +38,7 @@ pub(crate) enum EditError {
 }
 
 impl ConfigEdit {
-    pub(crate) fn prepare(
+    pub fn prepare(
         file: Input<'_>,
         sink: &str,
         columns: &[ProposedColumn],
@@ -65,11 +65,11 @@ impl ConfigEdit {
     }
 
     /// Returns the new text as the reader of configurations would give it.
-    pub(crate) fn text(&self) -> String {
+    pub fn text(&self) -> String {
         self.after.replace("\r\n", "\n")
     }
 
-    pub(crate) fn save(self) -> Result<(), EditError> {
+    pub fn save(self) -> Result<(), EditError> {
         let copy = self.write_copy()?;
         if Input::File(&self.path).bytes(SMALL_FILE)? != self.before {
             return Err(EditError::Changed);
@@ -104,8 +104,9 @@ impl ConfigEdit {
 mod tests {
     use std::os::unix::fs::{PermissionsExt as _, symlink};
 
+    use jetsink_base::value::ColumnOptions;
+
     use super::*;
-    use crate::base::value::ColumnOptions;
 
     const TEXT: &str = "\u{feff}[sink.db.columns]\r\na = 'x'\r\n";
 

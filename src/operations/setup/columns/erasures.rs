@@ -5,16 +5,17 @@
 use std::collections::HashMap;
 use std::fmt;
 
+use jetsink_config::Settings;
+use jetsink_message::expression::RowExpression;
+use jetsink_message::record::{PathStep, Record, follow};
+use jetsink_nats::{Connection, NatsError};
+
 use super::ColumnProposer;
 use super::text::Proposal;
-use crate::config::Settings;
-use crate::message::expression::RowExpression;
-use crate::message::record::{PathStep, Record, follow};
-use crate::nats::{Connection, NatsError};
 
 /// The columns that lose their values in the sample.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct ErasedValues {
+pub struct ErasedValues {
     pub(super) columns: Vec<String>,
     /// The stream sequence of the first message that erases a value.
     pub(super) sequence: u64,

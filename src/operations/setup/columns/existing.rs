@@ -4,6 +4,17 @@
 //! redelivered messages. It does so by its own bookkeeping columns if the table has them. Otherwise
 //! the proposal adds a *ledger*, a separate table that lists the applied messages.
 
+use jetsink_base::text::{counted, shell_word};
+use jetsink_base::value::{ColumnOptions, DataType};
+use jetsink_message::expression::RowExpression;
+use jetsink_message::proposal::column::{ColumnSyntax, ProposedColumn};
+use jetsink_message::proposal::names::{letters_of, snake_case};
+use jetsink_sinks_contract::TableOutline;
+use jetsink_sinks_contract::sql::catalog::{
+    ColumnContent, ColumnFallback, ExistingColumn, ExistingTable,
+};
+use jetsink_sinks_contract::sql::repair::IDENTITY_COLUMNS;
+
 use super::lines::NewColumn;
 use super::misfit::{TableMisfit, UnsuppliedColumn, ValueHint};
 use super::proposal::MessageSample;
@@ -11,14 +22,6 @@ use super::replica;
 use super::supply::{SuppliedValue, SuppliedValues};
 use super::text::Proposal;
 use super::types::with_reading_of;
-use crate::base::text::{counted, shell_word};
-use crate::base::value::{ColumnOptions, DataType};
-use crate::message::expression::RowExpression;
-use crate::message::proposal::column::{ColumnSyntax, ProposedColumn};
-use crate::message::proposal::names::{letters_of, snake_case};
-use crate::sinks::TableOutline;
-use crate::sinks::table::catalog::{ColumnContent, ColumnFallback, ExistingColumn, ExistingTable};
-use crate::sinks::table::repair::IDENTITY_COLUMNS;
 
 /// The columns by which jetsink finds the newer message in a table with a key.
 const VERSION_COLUMNS: [&str; 2] = ["stream_sequence", "stream_created"];

@@ -1,16 +1,17 @@
 //! What a message does to the row that has its key (`jetsink init --existing-row`), and the
 //! pipelines for which the user has that choice.
 
+use jetsink_config::Settings;
+use jetsink_message::envelope::bucket_of;
+use jetsink_sinks_contract::sql::catalog::ExistingTable;
+
 use super::proposal::MAX_FIELDS;
 use super::text::Proposal;
 use super::{ColumnProposer, has_builtin_columns};
-use crate::config::Settings;
-use crate::message::envelope::bucket_of;
-use crate::sinks::table::catalog::ExistingTable;
 
 /// The user's choice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ExistingRow {
+pub enum ExistingRow {
     /// The row becomes the message: a mirror with the setting `key`.
     Replace,
     /// One of the choices that need statements in the setting `sql`.
@@ -19,7 +20,7 @@ pub(crate) enum ExistingRow {
 
 /// A way of writing that leaves some values of an existing row, or all, as they are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum PartialWrite {
+pub enum PartialWrite {
     /// Inserts a missing row, and changes the columns for which the message has a field.
     Merge,
     /// Only inserts a missing row.
@@ -30,7 +31,7 @@ pub(crate) enum PartialWrite {
 
 /// What a field with the value `null` means to [`PartialWrite::Merge`] and [`PartialWrite::Update`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ExplicitNull {
+pub enum ExplicitNull {
     /// The column keeps its value, as for an absent field.
     Keeps,
     /// The column is cleared, as in JSON Merge Patch.
@@ -39,7 +40,7 @@ pub(crate) enum ExplicitNull {
 
 /// Why a choice is not possible. Each text follows the flag with its value.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum ChoiceObstacle {
+pub enum ChoiceObstacle {
     #[error("needs one table in PostgreSQL, MySQL or SQLite, and no sql of your own")]
     Sink,
     #[error("does not work with {0}; remove one of the two")]
@@ -75,14 +76,14 @@ pub(crate) enum ChoiceObstacle {
 }
 
 impl ExistingRow {
-    pub(crate) const ALL: &'static [Self] = &[
+    pub const ALL: &'static [Self] = &[
         Self::Replace,
         Self::Partial(PartialWrite::Merge),
         Self::Partial(PartialWrite::Keep),
         Self::Partial(PartialWrite::Update),
     ];
 
-    pub(crate) const fn as_str(self) -> &'static str {
+    pub const fn as_str(self) -> &'static str {
         match self {
             Self::Replace => "replace",
             Self::Partial(PartialWrite::Merge) => "merge",

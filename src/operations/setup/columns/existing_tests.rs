@@ -1,13 +1,14 @@
+use jetsink_base::clock::Timestamp;
+use jetsink_base::value::DataType;
+use jetsink_sinks_contract::TableOutline;
+use jetsink_sinks_contract::sql::catalog::{
+    ColumnContent, ColumnFallback, ColumnSql, ExistingColumn, ExistingTable,
+};
+
 use super::existing::{TableFit, ledger_name, statement_ledger_name};
 use super::misfit::TableMisfit;
 use super::proposal::MessageSample;
 use super::text::Proposal;
-use crate::base::clock::Timestamp;
-use crate::base::value::DataType;
-use crate::sinks::TableOutline;
-use crate::sinks::table::catalog::{
-    ColumnContent, ColumnFallback, ColumnSql, ExistingColumn, ExistingTable,
-};
 
 const NOW: Timestamp = Timestamp(1_798_240_615_000_000_000);
 

@@ -1,14 +1,15 @@
 //! Proposes columns for records that the caller reads itself, as `jetsink export` does.
 
+use jetsink_base::text::on_one_line;
+use jetsink_config::Settings;
+use jetsink_dead_letter::Redaction;
+use jetsink_message::envelope::bucket_of;
+use jetsink_message::expression::RowExpression;
+use jetsink_message::record::Record;
+use jetsink_sinks_contract::TableOutline;
+
 use super::proposal::MessageSample;
 use super::{ColumnProposer, UnsuitableConfiguration};
-use crate::base::text::on_one_line;
-use crate::config::Settings;
-use crate::dead_letter::Redaction;
-use crate::message::envelope::bucket_of;
-use crate::message::expression::RowExpression;
-use crate::message::record::Record;
-use crate::sinks::TableOutline;
 
 /// Collects the fields of records.
 pub(crate) struct ExportProposal<'a> {

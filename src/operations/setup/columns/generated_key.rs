@@ -3,17 +3,18 @@
 
 use std::collections::BTreeSet;
 
+use jetsink_base::text::{counted, shell_word};
+use jetsink_config::Settings;
+use jetsink_jetstream::preflight::DestinationHistory;
+use jetsink_message::envelope::SourceNames;
+use jetsink_message::record::Record;
+use jetsink_nats::{Connection, NatsError, StreamMessage};
+use jetsink_pipeline::check_sink;
+
 use super::ColumnProposer;
 use super::text::Proposal;
-use crate::base::text::{counted, shell_word};
-use crate::config::Settings;
-use crate::jetstream::preflight::DestinationHistory;
-use crate::message::envelope::SourceNames;
-use crate::message::record::Record;
-use crate::nats::{Connection, NatsError, StreamMessage};
-use crate::operations::preview::{PreviewOutcome, SinkCheck};
-use crate::operations::sample::{self, SampleRequest};
-use crate::pipeline::check_sink;
+use crate::preview::{PreviewOutcome, SinkCheck};
+use crate::sample::{self, SampleRequest};
 
 /// The rows of a table can have only low numbers, which the recent messages of a long stream lack.
 const OLDEST_MESSAGES: u64 = 100;
@@ -27,7 +28,7 @@ const OLDEST_MESSAGES: u64 = 100;
     counted(*.rows, "existing row"),
     shell_word(.key)
 )]
-pub(crate) struct OverwrittenRows {
+pub struct OverwrittenRows {
     key: String,
     rows: u64,
 }

@@ -1,8 +1,7 @@
 //! Inserts further columns into the text of a TOML file, and keeps its comments and line ends.
 
+use jetsink_message::proposal::column::ProposedColumn;
 use toml_edit::{DocumentMut, Entry, InlineTable, Item, Table};
-
-use crate::message::proposal::column::ProposedColumn;
 
 /// Returns the text with the columns in the section of this sink. `None` if the text is not TOML,
 /// lacks that section, or has one of the columns.
@@ -70,8 +69,9 @@ fn with_line_ends_of(original: &str, edited: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_base::value::ColumnOptions;
+
     use super::*;
-    use crate::base::value::ColumnOptions;
 
     fn inserted(text: &str) -> Option<String> {
         let mut column = ProposedColumn::new("b", "y", ColumnOptions::default());

@@ -3,15 +3,18 @@
 
 use std::collections::BTreeSet;
 
+use jetsink_base::text::on_one_line;
+use jetsink_base::value::{ColumnOptions, DataType};
+use jetsink_message::proposal::column::ProposedColumn;
+use jetsink_message::proposal::names::{
+    RESERVED, is_system_column, numbered, snake_case, toml_key,
+};
+use jetsink_message::proposal::shape::declared_options;
+use jetsink_message::record::{FieldPath, child_path};
+use jetsink_sinks_contract::TableOutline;
+
 use super::column_lines::ColumnLines;
 use super::proposal::SampledField;
-use crate::base::text::on_one_line;
-use crate::base::value::{ColumnOptions, DataType};
-use crate::message::proposal::column::ProposedColumn;
-use crate::message::proposal::names::{RESERVED, is_system_column, numbered, snake_case, toml_key};
-use crate::message::proposal::shape::declared_options;
-use crate::message::record::{FieldPath, child_path};
-use crate::sinks::TableOutline;
 
 /// If the setting `key` has one of these names and no field does, the column reads the part of the
 /// message with that name.

@@ -2,12 +2,13 @@
 
 use std::fmt;
 
+use jetsink_message::proposal::column::ProposedColumn;
+
 use super::proposal::MAX_FIELDS;
-use crate::message::proposal::column::ProposedColumn;
 
 /// Why no working configuration can be proposed for a table.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum TableMisfit {
+pub enum TableMisfit {
     #[error(
         "no column of table {0} is named like the whole path of a field, as buyer_name is for payload.buyer.name"
     )]
@@ -41,18 +42,18 @@ pub(crate) enum TableMisfit {
 
 /// An object within the payloads that can be the table's row.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct NestedRow {
-    pub(crate) path: String,
+pub struct NestedRow {
+    pub path: String,
     /// How many sampled messages have the key there.
-    pub(crate) messages: usize,
+    pub messages: usize,
     /// The columns that the object supplies.
-    pub(crate) columns: Vec<ProposedColumn>,
+    pub columns: Vec<ProposedColumn>,
 }
 
 /// A column that needs a value, and for which none is proposed.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct UnsuppliedColumn {
-    pub(crate) name: String,
+pub struct UnsuppliedColumn {
+    pub name: String,
     pub(super) hint: Option<ValueHint>,
 }
 
@@ -71,7 +72,7 @@ pub(super) enum ValueHint {
 
 impl UnsuppliedColumn {
     /// Returns the path of the value that is probably meant, if there is exactly one.
-    pub(crate) fn probable_field(&self) -> Option<&str> {
+    pub fn probable_field(&self) -> Option<&str> {
         match &self.hint {
             Some(ValueHint::NestedFields(paths)) if paths.len() == 1 => {
                 paths.first().map(String::as_str)

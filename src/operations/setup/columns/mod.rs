@@ -52,42 +52,43 @@ mod types;
 
 use std::sync::Arc;
 
-pub(crate) use self::column_lines::{ColumnLine, ColumnLines};
-pub(crate) use self::config_edit::ConfigEdit;
+use jetsink_base::json;
+use jetsink_base::secret::names_credential;
+use jetsink_base::subject::SubjectPattern;
+use jetsink_base::text::counted;
+use jetsink_base::value::ColumnOptions;
+use jetsink_config::Settings;
+use jetsink_dead_letter::Redaction;
+use jetsink_message::envelope::{SourceNames, bucket_of, is_command};
+use jetsink_message::expression::RowExpression;
+use jetsink_message::proposal::column::ProposedColumn;
+use jetsink_message::proposal::names::letters_of;
+use jetsink_message::record::{PathStep, Record, Spelling};
+use jetsink_nats::{Connection, NatsError};
+use jetsink_sinks_contract::sql::catalog::{ExistingTable, TableCatalog, read_configured_table};
+use jetsink_sinks_contract::sql::repair::{BUILTIN_COLUMNS, IDENTITY_COLUMNS};
+use jetsink_sinks_contract::{ReadBackError, TableOutline};
+use jetsink_stages::GateError;
+use jetsink_stages::policy::Policy;
+
+pub use self::column_lines::{ColumnLine, ColumnLines};
+pub use self::config_edit::ConfigEdit;
 use self::existing::{TableFit, ledger_name, statement_ledger_name};
-pub(crate) use self::existing_row::{ChoiceObstacle, ExistingRow, ExplicitNull, PartialWrite};
+pub use self::existing_row::{ChoiceObstacle, ExistingRow, ExplicitNull, PartialWrite};
 pub(crate) use self::export::ExportProposal;
-pub(crate) use self::misfit::TableMisfit;
-pub(crate) use self::plan_columns::{AdditionError, AdditionPlan};
+pub use self::misfit::TableMisfit;
+pub use self::plan_columns::{AdditionError, AdditionPlan};
 use self::proposal::{MAX_DEPTH, MessageSample, SampledField};
-pub(crate) use self::setting::{Setting, dotted_key};
-pub(crate) use self::statements::ProposedStatements;
+pub use self::setting::Setting;
+pub(crate) use self::setting::dotted_key;
+pub use self::statements::ProposedStatements;
 use self::statements::StatementTarget;
-pub(crate) use self::text::{LEDGER_PURPOSE, Proposal};
-pub(crate) use self::trial::ProposalTrial;
+pub(crate) use self::text::LEDGER_PURPOSE;
+pub use self::text::Proposal;
+pub use self::trial::ProposalTrial;
 use self::types::completed_options;
-use crate::base::json;
-use crate::base::secret::names_credential;
-use crate::base::subject::SubjectPattern;
-use crate::base::text::counted;
-use crate::base::value::ColumnOptions;
-use crate::config::Settings;
-use crate::dead_letter::Redaction;
-use crate::message::envelope::{SourceNames, bucket_of, is_command};
-use crate::message::expression::RowExpression;
-use crate::message::proposal::column::ProposedColumn;
-use crate::message::proposal::names::letters_of;
-use crate::message::record::{PathStep, Record, Spelling};
-use crate::nats::{Connection, NatsError};
-use crate::operations::preview::{
-    PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck,
-};
-use crate::operations::sample::{self, SampleRequest};
-use crate::sinks::table::catalog::{ExistingTable, TableCatalog, read_configured_table};
-use crate::sinks::table::repair::{BUILTIN_COLUMNS, IDENTITY_COLUMNS};
-use crate::sinks::{ReadBackError, TableOutline};
-use crate::stages::GateError;
-use crate::stages::policy::Policy;
+use crate::preview::{PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck};
+use crate::sample::{self, SampleRequest};
 
 const KEPT_COLUMNS: &str =
     "The table has these columns already. Without their lines, new rows would have NULL in them.";
@@ -98,11 +99,11 @@ const BUCKET_KEY_ADVICE: &str = "each revision of a key gets a row; for the curr
     set key = [\"kv_key\"] beside table before the first run";
 
 /// How many messages a proposal reads, unless the user chooses.
-pub(crate) const DEFAULT_SAMPLE_SIZE: u64 = 1000;
+pub const DEFAULT_SAMPLE_SIZE: u64 = 1000;
 
 /// Why no columns can be proposed for a configuration.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum UnsuitableConfiguration {
+pub enum UnsuitableConfiguration {
     #[error(
         "the {0} sink has no table; choose a database as sink.type, or Parquet as the format of objects"
     )]
@@ -117,7 +118,7 @@ pub(crate) enum UnsuitableConfiguration {
 
 /// Why there is no sample.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum SampleError {
+pub enum SampleError {
     #[error(transparent)]
     Nats(#[from] NatsError),
     #[error("the table cannot be read")]
@@ -134,7 +135,7 @@ pub(crate) enum SampleError {
 }
 
 /// Proposes the columns for one configuration.
-pub(crate) struct ColumnProposer {
+pub struct ColumnProposer {
     /// Columns see only the messages that pass the policy, and after the transform. `None` without both.
     stages: Option<Previewer>,
     /// The table settings of the configuration, such as `key` and `rows`.
@@ -163,7 +164,7 @@ fn secret_headers(settings: &Settings) -> Redaction {
 impl ColumnProposer {
     /// Prepares a proposal for the configured sink. It reads no secret keys: the transform masks
     /// values instead of hashing them, which gives the same type.
-    pub(crate) fn open(settings: &Settings) -> Result<Self, UnsuitableConfiguration> {
+    pub fn open(settings: &Settings) -> Result<Self, UnsuitableConfiguration> {
         let Some(table) = settings.sink.table_outline() else {
             return Err(UnsuitableConfiguration::NoTable(settings.sink.name()));
         };
@@ -171,9 +172,7 @@ impl ColumnProposer {
     }
 
     /// Proposes columns that suit any database, whatever the sink of the settings is.
-    pub(crate) fn without_destination(
-        settings: &Settings,
-    ) -> Result<Self, UnsuitableConfiguration> {
+    pub fn without_destination(settings: &Settings) -> Result<Self, UnsuitableConfiguration> {
         let table = TableOutline {
             supports_rows: true,
             ..TableOutline::default()
@@ -212,7 +211,7 @@ impl ColumnProposer {
 
     /// Gives the new table of a key-value bucket a `key`. Otherwise a note only suggests that,
     /// because an existing configuration may be meant to keep every revision.
-    pub(crate) const fn mirroring_buckets(mut self) -> Self {
+    pub const fn mirroring_buckets(mut self) -> Self {
         self.mirrors_buckets = true;
         self
     }
@@ -224,21 +223,21 @@ impl ColumnProposer {
     }
 
     /// Says whether a database that cannot be read is an error.
-    pub(crate) const fn needing_table(mut self, needs_table: bool) -> Self {
+    pub const fn needing_table(mut self, needs_table: bool) -> Self {
         self.needs_table = needs_table;
         self
     }
 
     /// Says whether the user has chosen what happens to an existing row. Then an absent field has a
     /// meaning.
-    pub(crate) const fn with_row_choice(mut self, has_row_choice: bool) -> Self {
+    pub const fn with_row_choice(mut self, has_row_choice: bool) -> Self {
         self.has_row_choice |= has_row_choice;
         self
     }
 
     /// Samples up to `messages` recent messages and proposes columns. If the destination cannot be
     /// read, it assumes a new table and says so in a note.
-    pub(crate) async fn propose(
+    pub async fn propose(
         &self,
         connection: &Connection,
         settings: &Settings,
@@ -264,7 +263,7 @@ impl ColumnProposer {
     }
 
     /// Like [`propose`](Self::propose), but the caller has read the table. `None` means a new table.
-    pub(crate) async fn propose_for(
+    pub async fn propose_for(
         &self,
         table: Option<&ExistingTable>,
         connection: &Connection,
@@ -602,7 +601,7 @@ fn repeats_configured(column: &ProposedColumn, table: &TableOutline) -> bool {
 }
 
 /// Whether jetsink has created the table without the setting `columns`.
-pub(crate) fn has_builtin_columns(table: &ExistingTable) -> bool {
+pub fn has_builtin_columns(table: &ExistingTable) -> bool {
     let mut names = BUILTIN_COLUMNS.into_iter().chain(IDENTITY_COLUMNS);
     names.all(|name| table.column(name).is_some())
 }

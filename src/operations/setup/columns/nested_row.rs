@@ -7,14 +7,15 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use jetsink_base::json;
+use jetsink_base::value::ColumnOptions;
+use jetsink_message::proposal::column::ProposedColumn;
+use jetsink_message::proposal::names::letters_of;
+use jetsink_message::record::child_path;
+use jetsink_sinks_contract::sql::catalog::{ColumnFallback, ExistingColumn, ExistingTable};
+
 use super::misfit::NestedRow;
 use super::proposal::{MAX_DEPTH, MAX_FIELDS};
-use crate::base::json;
-use crate::base::value::ColumnOptions;
-use crate::message::proposal::column::ProposedColumn;
-use crate::message::proposal::names::letters_of;
-use crate::message::record::child_path;
-use crate::sinks::table::catalog::{ColumnFallback, ExistingColumn, ExistingTable};
 
 /// Keys can be data, so the number of paths needs a limit.
 const MAX_OBJECTS: usize = 200;
@@ -144,7 +145,7 @@ impl NestedObject {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::operations::setup::columns::existing_tests::table;
+    use crate::setup::columns::existing_tests::table;
 
     fn row(payload: &str, top_level: usize) -> Option<(String, usize)> {
         let mut objects = NestedObjects::default();

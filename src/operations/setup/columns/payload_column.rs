@@ -1,11 +1,12 @@
 //! Gives a new table a column for the whole payload or item, so that a later field is never lost.
 
+use jetsink_base::value::{ColumnOptions, DataType};
+use jetsink_message::proposal::column::ProposedColumn;
+use jetsink_message::proposal::names::numbered;
+use jetsink_sinks_contract::TableOutline;
+
 use super::column_lines::ColumnLines;
 use super::text::Proposal;
-use crate::base::value::{ColumnOptions, DataType};
-use crate::message::proposal::column::ProposedColumn;
-use crate::message::proposal::names::numbered;
-use crate::sinks::TableOutline;
 
 const REMARK: &str =
     "preserves later fields and exact values, and also keeps what you leave out of the columns";
@@ -64,8 +65,9 @@ fn add_column(columns: &mut ColumnLines, path: &str, outline: &TableOutline) -> 
 
 #[cfg(test)]
 mod tests {
+    use jetsink_message::expression::RowExpression;
+
     use super::*;
-    use crate::message::expression::RowExpression;
 
     /// Returns the names of the columns that have the whole payload or item.
     fn names(proposed: (&str, &str), outline: &TableOutline) -> Vec<String> {

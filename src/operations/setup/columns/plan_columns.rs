@@ -3,40 +3,41 @@
 //! The plan depends only on what the file and the table have now. So the same command plans the rest
 //! of its work after an interruption.
 
+use jetsink_base::text::counted;
+use jetsink_base::value::ColumnOptions;
+use jetsink_config::Settings;
+use jetsink_message::envelope::bucket_of;
+use jetsink_message::proposal::column::ProposedColumn;
+use jetsink_message::proposal::names::{letters_of, snake_case};
+use jetsink_message::record::FieldPath;
+use jetsink_nats::{Connection, NatsError};
+use jetsink_sinks_contract::sql::catalog::{ExistingTable, read_configured_table};
+use jetsink_sinks_contract::sql::repair::BUILTIN_COLUMNS;
+use jetsink_sinks_contract::{ReadBackError, TableOutline};
+
 use super::lines::NewTableColumns;
 use super::proposal::MessageSample;
 use super::text::configured_columns;
 use super::types::completed_options;
 use super::{ColumnProposer, has_builtin_columns};
-use crate::base::text::counted;
-use crate::base::value::ColumnOptions;
-use crate::config::Settings;
-use crate::message::envelope::bucket_of;
-use crate::message::proposal::column::ProposedColumn;
-use crate::message::proposal::names::{letters_of, snake_case};
-use crate::message::record::FieldPath;
-use crate::nats::{Connection, NatsError};
-use crate::operations::arguments::ColumnFlag;
-use crate::sinks::table::catalog::{ExistingTable, read_configured_table};
-use crate::sinks::table::repair::BUILTIN_COLUMNS;
-use crate::sinks::{ReadBackError, TableOutline};
+use crate::arguments::ColumnFlag;
 
 /// The columns to add and to fill.
 #[derive(Debug, Default)]
-pub(crate) struct AdditionPlan {
+pub struct AdditionPlan {
     /// `None` if the table does not exist yet, or is not that of an SQL database.
-    pub(crate) table: Option<ExistingTable>,
-    pub(crate) columns: Vec<ProposedColumn>,
+    pub table: Option<ExistingTable>,
+    pub columns: Vec<ProposedColumn>,
     /// The lines that the configuration lacks. They include those of the default table's columns,
     /// which new rows would otherwise leave empty.
-    pub(crate) new_lines: Vec<ProposedColumn>,
+    pub new_lines: Vec<ProposedColumn>,
     /// What the user should know before agreeing.
-    pub(crate) notes: Vec<String>,
+    pub notes: Vec<String>,
 }
 
 /// Why there is no plan.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum AdditionError {
+pub enum AdditionError {
     #[error(transparent)]
     Nats(#[from] NatsError),
     #[error("the table cannot be read")]
@@ -68,7 +69,7 @@ pub(super) struct AdditionPlanner<'a> {
 
 impl ColumnProposer {
     /// Plans a column for each of `fields`, or without any for each sampled field that has none.
-    pub(crate) async fn plan_addition(
+    pub async fn plan_addition(
         &self,
         fields: &[ColumnFlag],
         connection: &Connection,
@@ -101,12 +102,12 @@ impl ColumnProposer {
 
 impl AdditionPlan {
     /// Whether the table exists, and has this column.
-    pub(crate) fn is_in_table(&self, name: &str) -> bool {
+    pub fn is_in_table(&self, name: &str) -> bool {
         let mut columns = self.table.iter().flat_map(|table| &table.columns);
         columns.any(|column| column.name.eq_ignore_ascii_case(name))
     }
 
-    pub(crate) fn names(&self) -> Vec<String> {
+    pub fn names(&self) -> Vec<String> {
         self.columns
             .iter()
             .map(|column| column.name.clone())

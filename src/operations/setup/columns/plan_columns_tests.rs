@@ -1,11 +1,12 @@
+use jetsink_base::clock::Timestamp;
+use jetsink_message::expression::RowExpression;
+use jetsink_message::record::follow;
+use jetsink_sinks_contract::TableOutline;
+
 use super::existing_tests::table;
 use super::plan_columns::{AdditionError, AdditionPlan, AdditionPlanner};
 use super::proposal::{MessageSample, SampledField};
-use crate::base::clock::Timestamp;
-use crate::message::expression::RowExpression;
-use crate::message::record::follow;
-use crate::operations::arguments::ColumnFlag;
-use crate::sinks::TableOutline;
+use crate::arguments::ColumnFlag;
 
 const NOW: Timestamp = Timestamp(1_798_240_615_000_000_000);
 const PAYLOAD: &str = r#"{"id":1,"net":2,"buyer":{"name":"a","isVip":true},"couponCode":"x",

@@ -1,9 +1,8 @@
 //! Writes the expression that tells whether a message sets a field, by the rules of JSON Merge Patch
 //! (RFC 7396): the field is there, even as `null`, or an object around it is `null`.
 
+use jetsink_message::record::{FieldPath, PathStep};
 use serde_json::Value;
-
-use crate::message::record::{FieldPath, PathStep};
 
 /// Returns `None` unless `from` is the path of a field in the payload. The expression gives true or
 /// null. False would count as a value for `merge_key`, and hide the field of an older message.
@@ -30,10 +29,11 @@ pub(super) fn presence_expression(from: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_message::envelope::builder::envelope;
+    use jetsink_message::expression::RowExpression;
+    use jetsink_message::record::Record;
+
     use super::*;
-    use crate::message::expression::RowExpression;
-    use crate::message::record::Record;
-    use crate::testing::builders::envelope;
 
     fn is_set(from: &str, payload: &'static str) -> bool {
         let expression = RowExpression::parse(&presence_expression(from).unwrap()).unwrap();

@@ -3,20 +3,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use jetsink_base::clock::Timestamp;
+use jetsink_base::json;
+use jetsink_base::text::counted;
+use jetsink_base::value::{ColumnOptions, DataType, Digits};
+use jetsink_message::expression::RowExpression;
+use jetsink_message::proposal::declared::Declared;
+use jetsink_message::proposal::names::is_field_name;
+use jetsink_message::proposal::shape::{Shape, declared_options};
+use jetsink_message::record::{FieldPath, JsonBody, PathStep, Record, child_path};
+use jetsink_sinks_contract::TableOutline;
+
 use super::column_lines::ColumnLines;
 use super::lines::NewTableColumns;
 use super::nested_row::NestedObjects;
 use super::strays::Strays;
-use crate::base::clock::Timestamp;
-use crate::base::json;
-use crate::base::text::counted;
-use crate::base::value::{ColumnOptions, DataType, Digits};
-use crate::message::expression::RowExpression;
-use crate::message::proposal::declared::Declared;
-use crate::message::proposal::names::is_field_name;
-use crate::message::proposal::shape::{Shape, declared_options};
-use crate::message::record::{FieldPath, JsonBody, PathStep, Record, child_path};
-use crate::sinks::TableOutline;
 
 /// Deeper objects become one JSON column.
 pub(super) const MAX_DEPTH: usize = 3;

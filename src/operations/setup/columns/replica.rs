@@ -1,12 +1,15 @@
 //! Compares Debezium's events with the table that is to copy their source, and names each column
 //! that the copy will not have as the source has it.
 
+use jetsink_base::text::on_one_line;
+use jetsink_base::value::DataType;
+use jetsink_message::proposal::names::columns_of_fields;
+use jetsink_sinks_contract::TableOutline;
+use jetsink_sinks_contract::sql::catalog::{
+    ColumnFallback, ExistingColumn, ExistingTable, SpecialType,
+};
+
 use super::proposal::{MessageSample, SampledField};
-use crate::base::text::on_one_line;
-use crate::base::value::DataType;
-use crate::message::proposal::names::columns_of_fields;
-use crate::sinks::TableOutline;
-use crate::sinks::table::catalog::{ColumnFallback, ExistingColumn, ExistingTable, SpecialType};
 
 /// Returns a note for each kind of difference. `outline` has the columns that the user has set.
 pub(super) fn differences(

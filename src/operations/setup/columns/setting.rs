@@ -2,22 +2,21 @@
 
 use std::fmt;
 
+use jetsink_base::terminal::wrap;
+use jetsink_message::proposal::column::ProposedColumn;
+use jetsink_message::proposal::names::toml_string;
 use toml::Value;
 use toml_edit::Key;
-
-use crate::base::terminal::wrap;
-use crate::message::proposal::column::ProposedColumn;
-use crate::message::proposal::names::toml_string;
 
 const WRAPPED_WIDTH: usize = 100;
 
 #[derive(Clone, Debug)]
-pub(crate) struct Setting {
+pub struct Setting {
     /// The parts of the key within its section, such as `tls` and `ca_file`.
-    pub(crate) key: Vec<String>,
-    pub(crate) value: Value,
+    pub key: Vec<String>,
+    pub value: Value,
     /// The comment beside the value.
-    pub(crate) remark: Option<&'static str>,
+    pub remark: Option<&'static str>,
     layout: Layout,
 }
 
@@ -36,7 +35,7 @@ pub(super) enum Layout {
 
 impl Setting {
     /// `key` can have dots.
-    pub(crate) fn new(key: &str, value: impl Into<Value>) -> Self {
+    pub fn new(key: &str, value: impl Into<Value>) -> Self {
         Self {
             key: key.split('.').map(str::to_owned).collect(),
             value: value.into(),
@@ -64,7 +63,7 @@ impl Setting {
     }
 
     /// The TOML of the key and its value, without the remark.
-    pub(crate) fn assignment(&self) -> String {
+    pub fn assignment(&self) -> String {
         self.toml(None)
     }
 

@@ -4,6 +4,12 @@
 //! An upsert would be shorter. But it fails for an existing row if the message lacks a `NOT NULL`
 //! column, and in MySQL it changes whichever row conflicts in any unique index.
 
+use jetsink_base::value::{ColumnOptions, DataType};
+use jetsink_message::proposal::column::ProposedColumn;
+use jetsink_message::proposal::names::{numbered, parameter_name};
+use jetsink_sinks_contract::TableOutline;
+use jetsink_sinks_contract::sql::catalog::{ColumnContent, ExistingColumn, ExistingTable};
+use jetsink_sinks_sql_text::with_column_values;
 use toml::{Table, Value};
 
 use super::column_lines::{ColumnLine, ColumnLines};
@@ -11,12 +17,6 @@ use super::existing_row::{ChoiceObstacle, ExplicitNull, PartialWrite};
 use super::presence::presence_expression;
 use super::setting::{Layout, Setting};
 use super::text::Proposal;
-use crate::base::value::{ColumnOptions, DataType};
-use crate::message::proposal::column::ProposedColumn;
-use crate::message::proposal::names::{numbered, parameter_name};
-use crate::sinks::TableOutline;
-use crate::sinks::table::catalog::{ColumnContent, ExistingColumn, ExistingTable};
-use crate::sinks::table::sql_text::with_column_values;
 
 const NULL_LIMIT: &str = "A null counts as an absent field, so a message cannot clear a column.";
 const PRESENCE_RULE: &str = "A null clears a column, or gives a NOT NULL column its default. The parameter \
@@ -30,18 +30,18 @@ const WAIT_LIMIT: &str = "A missing row holds the pipeline for delivery.retry.ma
 
 /// The settings that take the place of a mirror's `table`, `key`, `ledger` and `columns`.
 #[derive(Debug)]
-pub(crate) struct ProposedStatements {
-    pub(crate) write: PartialWrite,
+pub struct ProposedStatements {
+    pub write: PartialWrite,
     null: ExplicitNull,
     /// The names of the key's columns in the table.
-    pub(crate) key: Vec<String>,
+    pub key: Vec<String>,
     /// The value of `merge_key`. Empty if no statement changes an existing row.
     pub(crate) merge_key: Vec<String>,
     pub(crate) ledger: String,
     pub(crate) sql: Setting,
     pub(crate) parameters: ColumnLines,
     /// What the user should know about this table before the first run.
-    pub(crate) notes: Vec<String>,
+    pub notes: Vec<String>,
 }
 
 /// A table for which statements can be written.
@@ -65,7 +65,7 @@ struct Parameter<'a> {
 
 impl PartialWrite {
     /// Says what a message does.
-    pub(crate) const fn effect(self) -> &'static str {
+    pub const fn effect(self) -> &'static str {
         match self {
             Self::Merge => {
                 "a message inserts a missing row, and otherwise changes the columns for which it has a field"
@@ -80,7 +80,7 @@ impl PartialWrite {
 
 impl ProposedStatements {
     /// Returns a sentence for each limit.
-    pub(crate) fn limits(&self) -> Vec<&'static str> {
+    pub fn limits(&self) -> Vec<&'static str> {
         let of_null = match self.null {
             ExplicitNull::Keeps => NULL_LIMIT,
             ExplicitNull::Clears => PRESENCE_RULE,

@@ -1,9 +1,10 @@
+use jetsink_base::value::ColumnOptions;
+use jetsink_message::expression::RowExpression;
+use jetsink_sinks_contract::TableOutline;
+
 use super::existing_row::{ChoiceObstacle, ExplicitNull, PartialWrite};
 use super::existing_tests::{FitScenario, table};
 use super::statements::{ProposedStatements, StatementTarget};
-use crate::base::value::ColumnOptions;
-use crate::message::expression::RowExpression;
-use crate::sinks::TableOutline;
 
 fn statements(
     write: PartialWrite,

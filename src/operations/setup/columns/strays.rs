@@ -2,9 +2,10 @@
 //! fields can become columns, such as a test message `1`. One of them turns all fields of the sample
 //! into a single column.
 
+use jetsink_base::json;
+use jetsink_message::record::Record;
+
 use super::proposal::SampledField;
-use crate::base::json;
-use crate::message::record::Record;
 
 /// Strays are ignored if the sample has at least this many bodies for each of them.
 const BODIES_PER_STRAY: usize = 100;

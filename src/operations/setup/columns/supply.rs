@@ -1,11 +1,12 @@
 //! Finds the value that the sampled messages supply for a column of an existing table.
 
+use jetsink_base::value::DataType;
+use jetsink_message::proposal::names::{letters_of, snake_case};
+use jetsink_message::record::{FieldPath, child_path};
+
 use super::lines::NewColumn;
 use super::payload_column;
 use super::proposal::{MessageSample, SampledField};
-use crate::base::value::DataType;
-use crate::message::proposal::names::{letters_of, snake_case};
-use crate::message::record::{FieldPath, child_path};
 
 /// A value in the messages, and the column name that matches it.
 #[derive(Clone)]

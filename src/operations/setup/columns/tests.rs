@@ -1,12 +1,13 @@
 use std::collections::BTreeSet;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_base::value::{DataType, Digits};
+use jetsink_message::envelope::builder;
+use jetsink_message::expression::{Expression, RowExpression};
+use jetsink_message::record::Record;
+use jetsink_sinks_contract::{ColumnLimits, TableOutline};
+
 use super::proposal::MessageSample;
-use crate::base::clock::Timestamp;
-use crate::base::value::{DataType, Digits};
-use crate::message::expression::{Expression, RowExpression};
-use crate::message::record::Record;
-use crate::sinks::{ColumnLimits, TableOutline};
-use crate::testing::builders;
 
 const NOW: Timestamp = Timestamp(1_798_240_615_000_000_000);
 
@@ -90,7 +91,7 @@ fn the_remedy_for_a_time_without_a_zone_reads_each_sampled_value() {
         let (_, remedy) = lines.split_once("for a local time, use ").unwrap();
         let value = Expression::parse(remedy.split_once(" with your zone").unwrap().0).unwrap();
         for (body, expected) in [(body, "\"2026-12-03T09:00:00Z\""), ("{}".into(), "null")] {
-            let record = Record::new(builders::envelope(1).payload(body).build());
+            let record = Record::new(builder::envelope(1).payload(body).build());
             assert_eq!(value.json(&record).unwrap().unwrap(), expected, "{time}");
         }
     }
@@ -117,7 +118,7 @@ fn with_strays(strays: &[(u64, &'static str)], is_bucket: bool) -> (bool, String
         } else {
             r#"{"early":1}"#
         };
-        let message = builders::envelope(sequence).payload(stray.map_or(usual, |(_, body)| body));
+        let message = builder::envelope(sequence).payload(stray.map_or(usual, |(_, body)| body));
         sample.add_record(&Record::new(message.build()));
     }
     let note = sample.set_strays_aside(is_bucket).unwrap_or_default();

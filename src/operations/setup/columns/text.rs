@@ -1,55 +1,56 @@
 //! The settings that `jetsink columns` proposes for a table, and their TOML, which the user appends
 //! to a configuration file.
 
+use jetsink_base::text::on_one_line;
+use jetsink_config as config;
+use jetsink_message::proposal::column::ProposedColumn;
+use jetsink_sinks_contract::TableOutline;
+use jetsink_sinks_contract::sql::catalog::ExistingTable;
+
 use super::column_lines::ColumnLines;
 use super::erasures::ErasedValues;
 use super::existing_row::{ChoiceObstacle, ExplicitNull, PartialWrite};
 use super::misfit::TableMisfit;
 use super::setting::{Layout, Setting};
 use super::statements::{ProposedStatements, StatementTarget};
-use crate::base::text::on_one_line;
-use crate::config;
-use crate::message::proposal::column::ProposedColumn;
-use crate::sinks::TableOutline;
-use crate::sinks::table::catalog::ExistingTable;
 
 /// Explains the setting `ledger` in a file.
 pub(crate) const LEDGER_PURPOSE: &str = "jetsink records the applied messages in this table";
 
 /// The columns of a table, and the other settings of the sink that they need.
 #[derive(Debug, Default)]
-pub(crate) struct Proposal {
+pub struct Proposal {
     /// The columns of the setting `key`. Empty if none is proposed.
-    pub(crate) key: Vec<String>,
+    pub key: Vec<String>,
     /// The proposed name of a ledger, the table that lists the applied messages.
     pub(crate) ledger: Option<String>,
     /// Whether the table needs `follow_source`, because `columns` has only the key.
     pub(crate) follows_source: bool,
     /// The columns of an existing table for which the messages have values.
-    pub(crate) supplied_columns: Vec<String>,
+    pub supplied_columns: Vec<String>,
     /// Whether each item of the payload gets a row.
     pub(super) has_rows: bool,
     /// An alternative to `columns`, for the case that the setting `rows` cannot be appended.
     pub(super) without_rows: Option<ColumnLines>,
     /// Says where the columns come from.
-    pub(crate) heading: String,
+    pub heading: String,
     /// The lines of the section `columns`.
-    pub(crate) columns: ColumnLines,
+    pub columns: ColumnLines,
     /// The paths of all sampled fields.
     pub(super) known_fields: Vec<String>,
     /// The configured columns to which the sample adds options, such as a type or a unit.
     pub(crate) completed: Vec<ProposedColumn>,
     /// What the user should know before the first run.
-    pub(crate) notes: Vec<String>,
+    pub notes: Vec<String>,
     /// The table, if it exists.
-    pub(crate) table: Option<ExistingTable>,
+    pub table: Option<ExistingTable>,
     /// Whether SQL must give the table the columns by which jetsink recognizes messages.
     pub(crate) lacks_own_columns: bool,
-    pub(crate) misfit: Option<TableMisfit>,
+    pub misfit: Option<TableMisfit>,
     /// Whether the payloads have so many fields that none is matched with an existing table.
     pub(super) has_too_many_fields: bool,
     /// The values that the sample's own messages would erase, because of `key`.
-    pub(crate) erased: Option<ErasedValues>,
+    pub erased: Option<ErasedValues>,
     /// Whether the table is an application's mirror, and nobody has said what an absent field means.
     pub(super) is_undecided: bool,
     /// What [`statements`](Self::statements) needs. `None` unless it is the result of a sample.
@@ -58,7 +59,7 @@ pub(crate) struct Proposal {
 
 impl Proposal {
     /// Returns the settings that write the same columns in another way than a mirror does.
-    pub(crate) fn statements(
+    pub fn statements(
         &self,
         write: PartialWrite,
         null: ExplicitNull,
@@ -71,7 +72,7 @@ impl Proposal {
     }
 
     /// Returns why the proposal has no key.
-    pub(crate) const fn missing_key(&self) -> ChoiceObstacle {
+    pub const fn missing_key(&self) -> ChoiceObstacle {
         if self.has_too_many_fields {
             ChoiceObstacle::TooManyFields
         } else {
@@ -80,7 +81,7 @@ impl Proposal {
     }
 
     /// Returns the note for [`lacks_own_columns`](Self::lacks_own_columns).
-    pub(crate) fn own_columns_note(&self) -> Option<String> {
+    pub fn own_columns_note(&self) -> Option<String> {
         let table = self.table.as_ref().filter(|_| self.lacks_own_columns)?;
         Some(format!(
             "table {} lacks jetsink's own columns; jetsink check --connect prints the SQL that adds them",
@@ -89,7 +90,7 @@ impl Proposal {
     }
 
     /// Returns the proposed columns together with those of the `configured` table, which win.
-    pub(crate) fn all_columns(&self, configured: &TableOutline) -> Vec<ProposedColumn> {
+    pub fn all_columns(&self, configured: &TableOutline) -> Vec<ProposedColumn> {
         let mut columns: Vec<_> = self.columns.columns().cloned().collect();
         for column in configured_columns(configured).chain(self.completed.clone()) {
             match columns.iter_mut().find(|other| other.name == column.name) {
@@ -102,11 +103,7 @@ impl Proposal {
 
     /// Returns the proposal for a file that the user has edited, and that has the `configured` columns.
     /// A column that is unchanged keeps its remark.
-    pub(crate) fn as_edited(
-        &self,
-        configured: &TableOutline,
-        table: Option<ExistingTable>,
-    ) -> Self {
+    pub fn as_edited(&self, configured: &TableOutline, table: Option<ExistingTable>) -> Self {
         let is_unchanged = |ours: &&ProposedColumn| {
             let without_remark = ProposedColumn {
                 remark: None,
@@ -127,7 +124,7 @@ impl Proposal {
     }
 
     /// Whether the proposal has columns for fields besides the `configured` columns.
-    pub(crate) fn adds_fields_to(&self, configured: &TableOutline) -> bool {
+    pub fn adds_fields_to(&self, configured: &TableOutline) -> bool {
         let is_added = |column: &ProposedColumn| {
             column.from.starts_with("payload")
                 && configured
@@ -140,7 +137,7 @@ impl Proposal {
 
     /// Returns the settings that the proposed columns need: any of `rows`, `key`, `ledger` and
     /// `existing_row`.
-    pub(crate) fn settings(&self) -> Vec<Setting> {
+    pub fn settings(&self) -> Vec<Setting> {
         let mut settings = Vec::new();
         let mut add = |setting: Setting, purpose| {
             settings.push(setting.with_remark(purpose).with_layout(Layout::Names));
@@ -163,7 +160,7 @@ impl Proposal {
     }
 
     /// Returns the setting `known_fields`, if this sink has it.
-    pub(crate) fn known_fields(&self, sink: &str) -> Option<Setting> {
+    pub fn known_fields(&self, sink: &str) -> Option<Setting> {
         if self.known_fields.is_empty() || !config::is_key(&format!("sink.{sink}.known_fields")) {
             return None;
         }
@@ -173,7 +170,7 @@ impl Proposal {
     }
 
     /// Returns the TOML to append to a file whose last section is `[sink.<sink>]`.
-    pub(crate) fn text(&self, sink: &str) -> String {
+    pub fn text(&self, sink: &str) -> String {
         let mut text = String::new();
         for setting in self.settings() {
             let (assignment, purpose) = (setting.assignment(), setting.remark.unwrap_or_default());
@@ -187,7 +184,7 @@ impl Proposal {
 
     /// Returns the TOML to append to a file that ends in another section, where the sink's settings
     /// would be misplaced. Also returns those settings, for the user to add by hand.
-    pub(crate) fn text_without_settings(&self, sink: &str) -> (String, Vec<Setting>) {
+    pub fn text_without_settings(&self, sink: &str) -> (String, Vec<Setting>) {
         match &self.without_rows {
             Some(columns) => (self.section(sink, columns), Vec::new()),
             None => (self.section(sink, &self.columns), self.settings()),

@@ -1,10 +1,11 @@
 //! Chooses the setting `time_zone` of a proposal for a table in MySQL.
 
+use jetsink_config::Settings;
+use jetsink_jetstream::preflight::DestinationHistory;
+use jetsink_pipeline::check_sink;
+use jetsink_sinks_contract::hazard::Hazard;
+
 use super::{ColumnProposer, Setting};
-use crate::config::Settings;
-use crate::jetstream::preflight::DestinationHistory;
-use crate::pipeline::check_sink;
-use crate::sinks::hazard::Hazard;
 
 impl ColumnProposer {
     /// Returns the setting `time_zone`, if the `proposed` settings need the server's zone and

@@ -4,36 +4,37 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use jetsink_base::text::counted;
+use jetsink_config::Settings;
+use jetsink_diagnostics::Finding;
+use jetsink_message::record::Record;
+use jetsink_nats::{Connection, NatsError};
+use jetsink_pipeline::check_sink;
+
 use super::ColumnProposer;
 use super::generated_key::OverwrittenRows;
 use super::setting::Setting;
 use super::text::Proposal;
-use crate::base::text::counted;
-use crate::config::Settings;
-use crate::diagnostics::Finding;
-use crate::message::record::Record;
-use crate::nats::{Connection, NatsError};
-use crate::pipeline::check_sink;
 
 const MAX_NAMED_REFUSALS: usize = 3;
 
 /// What the table would do with the sample.
 #[derive(Debug, Default)]
-pub(crate) struct ProposalTrial {
+pub struct ProposalTrial {
     /// The messages that have all required values, so that only a column's type can refuse them.
     messages: u64,
     /// How many messages each cause refuses. A cause names its column.
     refusals: BTreeMap<String, u64>,
-    pub(crate) overwritten: Option<OverwrittenRows>,
+    pub overwritten: Option<OverwrittenRows>,
     /// The setting `time_zone`, if the table needs it.
-    pub(crate) time_zone: Option<Setting>,
+    pub time_zone: Option<Setting>,
     /// What the sink says of the table.
-    pub(crate) findings: Vec<Finding>,
+    pub findings: Vec<Finding>,
 }
 
 impl ColumnProposer {
     /// `proposed` are the settings with the proposal. Writes nothing.
-    pub(crate) async fn try_proposal(
+    pub async fn try_proposal(
         &self,
         proposal: &Proposal,
         connection: &Connection,
@@ -62,12 +63,12 @@ impl ColumnProposer {
 }
 
 impl ProposalTrial {
-    pub(crate) fn refuses_everything(&self) -> bool {
+    pub fn refuses_everything(&self) -> bool {
         self.messages > 0 && self.refused() == self.messages
     }
 
     /// Names the columns that refuse messages. `None` if all messages fit.
-    pub(crate) fn describe_refusals(&self) -> Option<String> {
+    pub fn describe_refusals(&self) -> Option<String> {
         let mut causes: Vec<_> = self.refusals.iter().collect();
         causes.sort_by_key(|(_, count)| Reverse(**count));
         let named = causes.iter().take(MAX_NAMED_REFUSALS);

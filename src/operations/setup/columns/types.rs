@@ -1,19 +1,20 @@
 //! Infers the types of the columns that the user has written, as with `--column`, by evaluating their
 //! expressions on recent messages.
 
+use jetsink_base::json;
+use jetsink_base::value::{ColumnOptions, DataType};
+use jetsink_config::Settings;
+use jetsink_message::expression::{Item, RowExpression};
+use jetsink_message::proposal::column::ProposedColumn;
+use jetsink_message::proposal::names::snake_case;
+use jetsink_message::proposal::shape::{Shape, declared_options};
+use jetsink_message::record::{FieldPath, Record};
+use jetsink_nats::{Connection, NatsError};
+use jetsink_sinks_contract::TableOutline;
+
 use super::proposal::SampledField;
 use super::{ColumnProposer, DEFAULT_SAMPLE_SIZE};
-use crate::base::json;
-use crate::base::value::{ColumnOptions, DataType};
-use crate::config::Settings;
-use crate::message::expression::{Item, RowExpression};
-use crate::message::proposal::column::ProposedColumn;
-use crate::message::proposal::names::snake_case;
-use crate::message::proposal::shape::{Shape, declared_options};
-use crate::message::record::{FieldPath, Record};
-use crate::nats::{Connection, NatsError};
-use crate::operations::arguments::ColumnFlag;
-use crate::sinks::TableOutline;
+use crate::arguments::ColumnFlag;
 
 /// Most columns have a value in one of the newest messages, which spares a second whole sample.
 const FIRST_EXAMPLE_MESSAGES: u64 = 20;
@@ -21,7 +22,7 @@ const FIRST_EXAMPLE_MESSAGES: u64 = 20;
 impl ColumnProposer {
     /// Returns the options that `jetsink columns` would propose for each column, from the recent
     /// messages; `None` if no message has its value.
-    pub(crate) async fn types_of_flags(
+    pub async fn types_of_flags(
         &self,
         columns: &[ColumnFlag],
         connection: &Connection,
@@ -53,7 +54,7 @@ impl ColumnProposer {
 
     /// Returns a recent value of each column as JSON, for a person to see; `None` if no message has
     /// a value.
-    pub(crate) async fn examples(
+    pub async fn examples(
         &self,
         columns: &[ProposedColumn],
         connection: &Connection,
@@ -190,9 +191,10 @@ fn sampled_options(
 
 #[cfg(test)]
 mod tests {
+    use jetsink_base::clock::Timestamp;
+    use jetsink_base::time::Unit;
+
     use super::*;
-    use crate::base::clock::Timestamp;
-    use crate::base::time::Unit;
 
     #[test]
     fn a_unix_time_gets_its_unit_unless_the_user_has_chosen_otherwise() {

@@ -2,22 +2,19 @@
 
 use std::time::Duration;
 
+use jetsink_config::{Assignment, Settings};
+use jetsink_jetstream::api::ConsumerInfo;
+use jetsink_pipeline::changes::PipelineRecord;
+use jetsink_sinks_contract::sql::repair::BUILTIN_COLUMNS;
 use tokio::time::timeout;
 
-use crate::config::{Assignment, Settings};
-use crate::jetstream::api::ConsumerInfo;
-use crate::operations::setup::columns::has_builtin_columns;
-use crate::pipeline::changes::PipelineRecord;
-use crate::sinks::table::repair::BUILTIN_COLUMNS;
+use crate::setup::columns::has_builtin_columns;
 
 const TABLE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Returns a `--column` for each built-in column that the table has and the flags leave out. While the
 /// database cannot be read, the record of the `durable` says what it has.
-pub(crate) async fn kept_columns(
-    settings: &Settings,
-    durable: Option<&ConsumerInfo>,
-) -> Vec<Assignment> {
+pub async fn kept_columns(settings: &Settings, durable: Option<&ConsumerInfo>) -> Vec<Assignment> {
     let outline = settings.sink.table_outline().unwrap_or_default();
     if outline.values.is_empty() || !outline.names_sql_table || outline.ledger.is_some() {
         return Vec::new();

@@ -1,8 +1,9 @@
 //! `--key` for a search index: each payload is the document, and one of its fields is the id.
 
+use jetsink_config::{Assignment, Place};
+use jetsink_message::record::{FieldPath, child_path};
+
 use super::DraftError;
-use crate::config::{Assignment, Place};
-use crate::message::record::{FieldPath, child_path};
 
 const FLAG: &str = "--key";
 /// The cluster maps such documents itself, and allows 1,000 fields, of which each text takes two. The
@@ -10,7 +11,7 @@ const FLAG: &str = "--key";
 const MAX_FIELDS: &str = "400";
 
 /// The settings that `--key` stands for. A field is a path, or else a name at the top of the payload.
-pub(crate) fn assignments(sink: &str, fields: &[String]) -> Result<Vec<Assignment>, DraftError> {
+pub fn assignments(sink: &str, fields: &[String]) -> Result<Vec<Assignment>, DraftError> {
     let [field] = fields else {
         return Err(DraftError::SeveralIds {
             sink: sink.to_owned(),

@@ -3,67 +3,69 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use jetsink_base::secret::Secret;
+use jetsink_base::text::shell_word;
+use jetsink_config::draft::Unchecked;
+use jetsink_config::{Assignment, ConfigError, Environment, Loaded, Override, variable_of};
+use jetsink_sinks::shorthand;
+use jetsink_sinks_contract::{Address, Destination};
+
 use super::server::{Secrets, Server};
 use super::{Document, document_key};
-use crate::base::secret::Secret;
-use crate::base::text::shell_word;
-use crate::config::draft::Unchecked;
-use crate::config::{Assignment, ConfigError, Environment, Loaded, Override, variable_of};
-use crate::operations::arguments::WrittenTime;
-use crate::sinks::{Address, Destination, Forms};
+use crate::arguments::WrittenTime;
 
 /// Where a new durable starts, if not at the first message.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Start {
+pub enum Start {
     Sequence(i64),
     Time(WrittenTime),
 }
 
 /// A pipeline as the flags describe it. It has not been checked yet.
-pub(crate) struct Draft {
-    pub(crate) server: Server,
-    pub(crate) stream: String,
-    pub(crate) durable: String,
-    pub(crate) is_durable_derived: bool,
+pub struct Draft {
+    pub server: Server,
+    pub stream: String,
+    pub durable: String,
+    pub is_durable_derived: bool,
     /// Whether a missing durable is created without the daemon's checks for a first run.
-    pub(crate) may_always_create: bool,
-    pub(crate) subjects: Vec<String>,
-    pub(crate) start: Option<Start>,
-    pub(crate) is_backfill: bool,
+    pub may_always_create: bool,
+    pub subjects: Vec<String>,
+    pub start: Option<Start>,
+    pub is_backfill: bool,
     /// Whether the pipeline is only written, so that its columns can follow.
-    pub(crate) may_lack_columns: bool,
+    pub may_lack_columns: bool,
     /// The name of the sink, and its destination. `None` for a watcher.
-    pub(crate) sink: Option<(&'static str, Destination)>,
+    pub sink: Option<(&'static str, Destination)>,
     /// The path in `--to`, if it is relative.
-    pub(crate) relative_path: Option<PathBuf>,
+    pub relative_path: Option<PathBuf>,
     /// The value of `--format`.
-    pub(crate) format: Option<String>,
-    pub(crate) dead_letter: String,
-    pub(crate) admin: Option<String>,
-    pub(crate) assignments: Vec<Assignment>,
+    pub format: Option<String>,
+    pub dead_letter: String,
+    pub admin: Option<String>,
+    pub assignments: Vec<Assignment>,
 }
 
 impl Draft {
     /// Notes that the stream could not be read. It can be a work queue, whose messages a derived
     /// durable must not take.
-    pub(crate) const fn distrust_stream(&mut self) {
+    pub const fn distrust_stream(&mut self) {
         self.may_always_create = !self.is_durable_derived;
     }
 
     /// Whether `--key` has named the id of a search index's documents.
-    pub(crate) fn has_document_key(&self) -> bool {
+    pub fn has_document_key(&self) -> bool {
         self.assignments.iter().any(document_key::is_id)
     }
 
     /// Whether `--since` means another time each time that the command is repeated.
-    pub(crate) const fn has_moving_start(&self) -> bool {
+    pub const fn has_moving_start(&self) -> bool {
         matches!(self.start, Some(Start::Time(time)) if !matches!(time, WrittenTime::Absolute(_)))
     }
 
     /// The changes of the environment with which the file of [`for_file`](Self::for_file) runs as
     /// the flags do. A variable gets a secret of the flags, or with `None` is removed, because it
     /// would override what `--set` has written into the file.
-    pub(crate) fn variables_for_file(&self) -> Vec<(String, Option<Secret>)> {
+    pub fn variables_for_file(&self) -> Vec<(String, Option<Secret>)> {
         let mut environment = Environment::default();
         environment.flags.clone_from(&self.assignments);
         let of_setting = |Override {
@@ -95,13 +97,13 @@ impl Draft {
     }
 
     /// The value that `--to` gives to a key of the sink.
-    pub(crate) fn sink_value(&self, key: &str) -> Option<String> {
+    pub fn sink_value(&self, key: &str) -> Option<String> {
         let (_, destination) = self.sink.as_ref()?;
         let mut keys = destination.keys().into_iter();
         keys.find_map(|(name, value)| (name == key).then_some(value))
     }
 
-    pub(crate) fn has_secret_in_destination(&self) -> bool {
+    pub fn has_secret_in_destination(&self) -> bool {
         self.sink.as_ref().is_some_and(|(_, destination)| {
             let mut settings = destination.settings().iter();
             destination.keys() != destination.keys_without_secrets()
@@ -111,34 +113,35 @@ impl Draft {
 
     /// The same destination for `--to` without its password, and the variable from which the
     /// database's clients read that.
-    pub(crate) fn address_without_password(&self) -> Option<(String, String)> {
+    pub fn address_without_password(&self) -> Option<(String, String)> {
         let (sink, destination) = self.sink.as_ref()?;
         let mut keys = BTreeMap::from_iter(destination.keys_without_secrets());
         let url = keys.remove("url")?;
-        let (other_sink, other) = Address::new(&url, keys.get("table")?).resolve().ok()?;
+        let (other_sink, other) =
+            shorthand::resolve(&Address::new(&url, keys.get("table")?)).ok()?;
         let is_same = other_sink == *sink && other.identity() == destination.identity();
         is_same.then_some((url, keys.remove("password_env")?))
     }
 
     /// The directory, table or index. `None` if the sink has no such parts.
-    pub(crate) fn own_part(&self) -> Option<String> {
-        let keys = Forms::of(self.sink.as_ref()?.0).own_part_keys;
+    pub fn own_part(&self) -> Option<String> {
+        let keys = shorthand::forms_of(self.sink.as_ref()?.0).own_part_keys;
         keys.iter().find_map(|key| self.sink_value(key))
     }
 
     /// The configuration for this process, with the secrets of the flags.
-    pub(crate) fn for_run(&self) -> Document {
+    pub fn for_run(&self) -> Document {
         self.write(Secrets::Inline)
     }
 
     /// The configuration for a file, without secrets.
-    pub(crate) fn for_file(&self) -> Document {
+    pub fn for_file(&self) -> Document {
         self.write(Secrets::InVariables).with_overrides()
     }
 
     /// Checks an edited file of [`for_file`](Self::for_file) with the secrets of the flags, since this
     /// process lacks their variables.
-    pub(crate) fn check_with_secrets(
+    pub fn check_with_secrets(
         &self,
         toml: &str,
         path: &Path,
@@ -166,7 +169,7 @@ impl Draft {
     }
 
     /// What the files of a generated directory extend.
-    pub(crate) fn for_shared_file(&self, dead_letter_stream: &str) -> Document {
+    pub fn for_shared_file(&self, dead_letter_stream: &str) -> Document {
         let mut document = Document::new(self.assignments.clone());
         let opening = "What the files of this directory share.";
         document.section("").comment(opening);
@@ -240,7 +243,7 @@ impl Draft {
     }
 
     /// A `jetsink dlq` command for the same server, on a line of its own and ready for a shell.
-    pub(crate) fn dlq_command(&self, action: &str, flags: &[(&str, String)]) -> String {
+    pub fn dlq_command(&self, action: &str, flags: &[(&str, String)]) -> String {
         let mut command = String::from("  ");
         for (variable, value) in self.server.dlq_variables(&self.assignments) {
             command.push_str(&format!("{variable}={} ", shell_word(&value)));
@@ -257,7 +260,7 @@ impl Draft {
 }
 
 /// The name of a stream, fit for a table and for a token of a subject.
-pub(crate) fn plain_name(stream: &str) -> String {
+pub fn plain_name(stream: &str) -> String {
     stream
         .to_lowercase()
         .replace(|sign: char| !sign.is_alphanumeric(), "_")

@@ -1,9 +1,9 @@
 //! Why flags describe no pipeline.
 
-use crate::base::derived_durable::position_advice;
+use jetsink_base::derived_durable::position_advice;
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum DraftError {
+pub enum DraftError {
     #[error(
         "--set {0} changes the source or the destination, so two jobs could share a durable \
          and split its messages; name the durable with --durable"

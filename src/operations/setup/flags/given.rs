@@ -7,15 +7,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use jetsink_base::input::{Input, SMALL_FILE};
+use jetsink_jetstream::api::nanoseconds;
+use jetsink_message::proposal::names::parameter_name;
 use toml::Value;
 
 use super::route::changes_route;
 use super::saved_file::JobDifference;
 use super::{Document, Draft, SavedFile};
-use crate::base::input::{Input, SMALL_FILE};
-use crate::jetstream::api::nanoseconds;
-use crate::message::proposal::names::parameter_name;
-use crate::operations::setup::columns::{ExistingRow, ExplicitNull};
+use crate::setup::columns::{ExistingRow, ExplicitNull};
 
 const RECORD_PURPOSE: &str =
     "With these checksums, jetsink tells your edits of this file from changed flags.";
@@ -33,16 +33,16 @@ const NULL_CLEARS: &str = "--null-clears";
 
 /// What a command says beside its draft.
 #[derive(Default)]
-pub(crate) struct FurtherFlags {
-    pub(crate) existing_row: Option<ExistingRow>,
-    pub(crate) null: Option<ExplicitNull>,
+pub struct FurtherFlags {
+    pub existing_row: Option<ExistingRow>,
+    pub null: Option<ExplicitNull>,
     /// The text of `--since`, if it means another time at each repetition.
-    pub(crate) moving_start: Option<String>,
-    pub(crate) names_dead_letter: bool,
+    pub moving_start: Option<String>,
+    pub names_dead_letter: bool,
 }
 
 /// The flags of a command, as the settings that they would save. They have no secrets.
-pub(crate) struct GivenFlags {
+pub struct GivenFlags {
     command: SavedFile,
     further: FurtherFlags,
     /// By whole path, without defaults and without what variables set.
@@ -53,22 +53,22 @@ pub(crate) struct GivenFlags {
 
 /// The checksums of the flags that have saved a file. Empty if the file has none.
 #[derive(Default)]
-pub(crate) struct FlagRecord(BTreeSet<String>);
+pub struct FlagRecord(BTreeSet<String>);
 
 /// How a file runs beside the flags.
 #[derive(Debug, Default, PartialEq)]
-pub(crate) struct Agreed {
+pub struct Agreed {
     /// The keys in which an edit of the file wins over an unchanged flag.
-    pub(crate) edited: BTreeSet<String>,
+    pub edited: BTreeSet<String>,
     /// The flags that edited statements may not follow, in a file without checksums.
-    pub(crate) unverified: BTreeSet<&'static str>,
+    pub unverified: BTreeSet<&'static str>,
     /// The values that override the file, by whole path.
-    pub(crate) overrides: BTreeMap<String, Value>,
+    pub overrides: BTreeMap<String, Value>,
 }
 
 /// Why a file cannot run beside the flags.
 #[derive(Debug, PartialEq)]
-pub(crate) enum FlagConflict {
+pub enum FlagConflict {
     Job(JobDifference),
     /// `--existing-row replace` beside a file that leaves the choice open.
     Undecided,
@@ -79,7 +79,7 @@ pub(crate) enum FlagConflict {
 }
 
 impl FlagRecord {
-    pub(crate) fn read(path: &Path) -> Self {
+    pub fn read(path: &Path) -> Self {
         Self::parse(&Input::File(path).text(SMALL_FILE).unwrap_or_default())
     }
 
@@ -97,7 +97,7 @@ impl FlagRecord {
 
 impl GivenFlags {
     /// The `draft` must not be surveyed yet, because a survey changes it.
-    pub(crate) fn new(draft: &Draft, further: FurtherFlags) -> Self {
+    pub fn new(draft: &Draft, further: FurtherFlags) -> Self {
         let document = draft.for_file();
         let is_set = |key| draft.assignments.iter().any(|given| given.path == key);
         let is_default = |key| match key {
@@ -142,12 +142,12 @@ impl GivenFlags {
     }
 
     /// Whether the flags have rules that can hide or encrypt values.
-    pub(crate) fn has_rules(&self) -> bool {
+    pub fn has_rules(&self) -> bool {
         self.command.has_rules()
     }
 
     /// Adds the checksums to the opening comment of a new file.
-    pub(crate) fn record_in(&self, document: &mut Document) {
+    pub fn record_in(&self, document: &mut Document) {
         let opening = document.section("");
         opening.comment(RECORD_PURPOSE);
         opening.comment(&self.record());
@@ -159,16 +159,12 @@ impl GivenFlags {
     }
 
     /// Compares the flags with the file of their pipeline.
-    pub(crate) fn compare(
-        &self,
-        saved: &SavedFile,
-        record: &FlagRecord,
-    ) -> Result<Agreed, FlagConflict> {
+    pub fn compare(&self, saved: &SavedFile, record: &FlagRecord) -> Result<Agreed, FlagConflict> {
         self.compare_except(saved, record, &[])
     }
 
     /// As [`compare`](Self::compare), with one of the files of `--table '*'`.
-    pub(crate) fn compare_subject(
+    pub fn compare_subject(
         &self,
         saved: &SavedFile,
         record: &FlagRecord,

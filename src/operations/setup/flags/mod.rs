@@ -13,24 +13,22 @@
 //! | `given` | honours or refuses each flag beside a saved file |
 //! | `saved_file`, `saved_statements` | compare the flags with the file that an earlier command has saved |
 
-pub(crate) mod default_table;
-pub(crate) mod document;
-pub(crate) mod document_key;
-pub(crate) mod draft;
+pub mod default_table;
+pub mod document;
+pub mod document_key;
+pub mod draft;
 pub(crate) mod error;
-pub(crate) mod given;
-pub(crate) mod plain_login;
-pub(crate) mod route;
+pub mod given;
+pub mod plain_login;
+pub mod route;
 pub(crate) mod saved_file;
 pub(crate) mod saved_statements;
-pub(crate) mod server;
+pub mod server;
 pub(crate) mod survey;
 
-pub(crate) use self::document::Document;
-pub(crate) use self::draft::Draft;
-pub(crate) use self::error::DraftError;
-pub(crate) use self::saved_file::SavedFile;
-pub(crate) use self::server::{
-    Choice, PASSWORD_VARIABLE, Secrets, TOKEN_VARIABLE, variables_name_server,
-};
-pub(crate) use self::survey::{Survey, SurveyError};
+pub use self::document::Document;
+pub use self::draft::Draft;
+pub use self::error::DraftError;
+pub use self::saved_file::SavedFile;
+pub use self::server::{Choice, PASSWORD_VARIABLE, Secrets, TOKEN_VARIABLE, variables_name_server};
+pub use self::survey::{Survey, SurveyError};

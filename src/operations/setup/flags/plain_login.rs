@@ -1,11 +1,12 @@
 //! Refuses a password or an API key for an address that has no TLS and does not say so.
 
+use jetsink_config::{Assignment, Environment};
+use jetsink_sinks_contract::Destination;
+
 use super::DraftError;
-use crate::config::{Assignment, Environment};
-use crate::sinks::Destination;
 
 /// `derived` is the name of the durable, unless the user has chosen it.
-pub(crate) fn refuse(
+pub fn refuse(
     sink: &str,
     to: &Destination,
     assignments: &[Assignment],

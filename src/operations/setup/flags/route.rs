@@ -5,16 +5,17 @@
 //! Users rely on that name across releases, because another one would deliver the whole stream again.
 //! So what this module makes must never change.
 
+use jetsink_base::derived_durable;
+use jetsink_config::{Assignment, Environment, Override, Place};
+use jetsink_sinks::setting_flags::chooses_destination;
+use jetsink_sinks::shorthand;
+use jetsink_sinks_contract::{Address, Destination};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
 use super::{DraftError, document_key};
-use crate::base::derived_durable;
-use crate::config::{Assignment, Environment, Override, Place};
-use crate::sinks::setting_flags::chooses_destination;
-use crate::sinks::{Address, Destination};
 
-pub(crate) const WHERE_FLAG: &str = "--where";
+pub const WHERE_FLAG: &str = "--where";
 
 /// The keys that say which messages a pipeline reads.
 const SOURCE_KEYS: [&str; 10] = [
@@ -31,12 +32,12 @@ const SOURCE_KEYS: [&str; 10] = [
 ];
 
 /// Whether the key chooses the source or the destination.
-pub(crate) fn changes_route(key: &str) -> bool {
+pub fn changes_route(key: &str) -> bool {
     SOURCE_KEYS.contains(&key) || chooses_destination(key)
 }
 
 /// `route` has the [`lines`] of the other flags.
-pub(crate) fn durable_name(
+pub fn durable_name(
     stream: &str,
     subjects: &[String],
     sink: &str,
@@ -50,7 +51,7 @@ pub(crate) fn durable_name(
 }
 
 /// The lines that the name covers, beside the stream, the subjects and `--to`.
-pub(crate) fn lines(
+pub fn lines(
     assignments: &[Assignment],
     sink: &str,
     to: &Destination,
@@ -124,8 +125,7 @@ fn resolved(name: &str, value: &Value) -> Value {
     let address = Address::new(text, "");
     let normalized = match name {
         "directory" | "path" => address.path().ok(),
-        "url" => address
-            .resolve()
+        "url" => shorthand::resolve(&address)
             .ok()
             .map(|(_, to)| to.identity().to_owned()),
         "servers" | "nodes" => text
@@ -154,7 +154,7 @@ mod tests {
     use super::*;
 
     fn lines_of(key: &str, value: &str) -> Vec<String> {
-        let (sink, to) = Address::new("stream:COPY/{subject}", "").resolve().unwrap();
+        let (sink, to) = shorthand::resolve(&Address::new("stream:COPY/{subject}", "")).unwrap();
         lines(&[Assignment::of_flag("--set", key, value)], sink, &to).unwrap()
     }
 

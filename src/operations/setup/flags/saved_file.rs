@@ -6,27 +6,28 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use jetsink_base::input::{Input, SMALL_FILE};
+use jetsink_base::subject::SubjectPattern;
+use jetsink_sinks::setting_flags::chooses_destination;
+use jetsink_sinks::shorthand;
+use jetsink_sinks_contract::Address;
+use jetsink_sinks_sql_text::{Grammar, WrittenStatement};
 use toml::{Table, Value};
 
 use super::Document;
 use super::saved_statements::{Agreement, SavedStatements};
-use crate::base::input::{Input, SMALL_FILE};
-use crate::base::subject::SubjectPattern;
-use crate::operations::setup::columns::{ExistingRow, ExplicitNull};
-use crate::sinks::Address;
-use crate::sinks::setting_flags::chooses_destination;
-use crate::sinks::table::sql_text::{Grammar, WrittenStatement};
+use crate::setup::columns::{ExistingRow, ExplicitNull};
 
 /// A longer chain of `extends` is probably a circle.
 const MAX_BASES: usize = 8;
 
 /// The settings of a file, as they are written.
 #[derive(Debug, PartialEq)]
-pub(crate) struct SavedFile(Table);
+pub struct SavedFile(Table);
 
 /// What makes a command another job than that of the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum JobDifference {
+pub enum JobDifference {
     #[error("another stream")]
     Stream,
     #[error("the stream of another server")]
@@ -49,7 +50,7 @@ pub(crate) enum JobDifference {
 
 impl SavedFile {
     /// Reads it with the sections that it inherits. `None` unless it is a TOML file.
-    pub(crate) fn read(path: &Path) -> Option<Self> {
+    pub fn read(path: &Path) -> Option<Self> {
         let mut file = Self::read_alone(path)?;
         let mut path = path.to_owned();
         for _ in 0..MAX_BASES {
@@ -76,20 +77,20 @@ impl SavedFile {
         text.parse().ok().map(Self)
     }
 
-    pub(crate) fn of_document(document: &Document) -> Self {
+    pub fn of_document(document: &Document) -> Self {
         Self(document.values())
     }
 
-    pub(crate) fn durable(&self) -> Option<&str> {
+    pub fn durable(&self) -> Option<&str> {
         self.value("consumer.durable")?.as_str()
     }
 
-    pub(crate) fn has_columns(&self) -> bool {
+    pub fn has_columns(&self) -> bool {
         self.sink_value("columns").is_some()
     }
 
     /// False for a file that others only extend.
-    pub(crate) fn is_pipeline(&self) -> bool {
+    pub fn is_pipeline(&self) -> bool {
         self.0.contains_key("consumer")
     }
 
@@ -319,7 +320,7 @@ fn location(value: &Value) -> String {
     let url = value
         .as_str()
         .filter(|text| text.contains("://") && !text.starts_with("http"));
-    let resolved = url.and_then(|url| Address::new(url, "").resolve().ok());
+    let resolved = url.and_then(|url| shorthand::resolve(&Address::new(url, "")).ok());
     resolved.map_or_else(|| value.to_string(), |(_, to)| to.identity().to_owned())
 }
 
@@ -336,8 +337,8 @@ fn collect_settings(table: &Table, parent: &str, settings: &mut BTreeMap<String,
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::operations::setup::columns::ExplicitNull::Clears;
-    use crate::operations::setup::columns::PartialWrite::{Keep, Merge, Update};
+    use crate::setup::columns::ExplicitNull::Clears;
+    use crate::setup::columns::PartialWrite::{Keep, Merge, Update};
 
     const COMMAND: &str = "nats.servers = ['a:1']\nconsumer.stream = 'S'\nsink.type = 'db'\n\
         [sink.db]\npath = '/db'\ntable = 't'\n";

@@ -3,8 +3,9 @@
 
 use std::collections::BTreeSet;
 
-use crate::operations::setup::columns::{ExplicitNull, PartialWrite};
-use crate::sinks::table::sql_text::WrittenStatement;
+use jetsink_sinks_sql_text::WrittenStatement;
+
+use crate::setup::columns::{ExplicitNull, PartialWrite};
 
 /// Whether the statements do what a flag asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,18 +1,19 @@
 //! The `[nats]` section that flags stand for.
 
-use super::Document;
-use crate::base::secret::Secret;
-use crate::base::secret::server_url::{self, UserInfo};
-use crate::base::variable;
-use crate::config::{Assignment, Environment, variable_of};
+use jetsink_base::secret::Secret;
+use jetsink_base::secret::server_url::{self, UserInfo};
+use jetsink_base::variable;
+use jetsink_config::{Assignment, Environment, variable_of};
 
-pub(crate) const PASSWORD_VARIABLE: &str = "NATS_PASSWORD";
-pub(crate) const TOKEN_VARIABLE: &str = "NATS_TOKEN";
+use super::Document;
+
+pub const PASSWORD_VARIABLE: &str = "NATS_PASSWORD";
+pub const TOKEN_VARIABLE: &str = "NATS_TOKEN";
 const SERVERS_VARIABLE: &str = "JETSINK_NATS__SERVERS";
 const CONTEXT_VARIABLE: &str = "JETSINK_NATS__CONTEXT";
 
 /// The servers, and the flag or variable that has chosen them.
-pub(crate) enum Choice {
+pub enum Choice {
     Urls(&'static str, Vec<String>),
     Context(&'static str, String),
     /// `JETSINK_NATS__SERVERS` or `JETSINK_NATS__CONTEXT`.
@@ -21,30 +22,30 @@ pub(crate) enum Choice {
 
 /// Whether a configuration contains the secrets of URLs, or names variables for them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Secrets {
+pub enum Secrets {
     Inline,
     InVariables,
 }
 
 /// The connection that flags, variables and the selected context give together.
-pub(crate) struct Server {
-    pub(crate) choice: Choice,
+pub struct Server {
+    pub choice: Choice,
     /// Flag, key in `[nats]`, and value.
-    pub(crate) options: Vec<(&'static str, &'static str, String)>,
-    pub(crate) reads_password_variable: bool,
-    pub(crate) reads_token_variable: bool,
-    pub(crate) tls_first: bool,
+    pub options: Vec<(&'static str, &'static str, String)>,
+    pub reads_password_variable: bool,
+    pub reads_token_variable: bool,
+    pub tls_first: bool,
 }
 
 impl Choice {
     /// URLs that are separated by commas.
-    pub(crate) fn urls(origin: &'static str, list: &str) -> Self {
+    pub fn urls(origin: &'static str, list: &str) -> Self {
         let urls = list.split(',').map(|url| url.trim().to_owned());
         Self::Urls(origin, urls.collect())
     }
 
     /// Whether the `JETSINK_NATS__…` variables name another server.
-    pub(crate) fn differs_from_variables(&self) -> bool {
+    pub fn differs_from_variables(&self) -> bool {
         let is_same = match self {
             Self::Urls(_, urls) => variable::read(SERVERS_VARIABLE)
                 .is_some_and(|list| list.split(',').map(str::trim).eq(urls)),
@@ -57,7 +58,7 @@ impl Choice {
 
 impl Server {
     /// Writes `[nats]`.
-    pub(crate) fn write(&self, document: &mut Document, secrets: Secrets) {
+    pub fn write(&self, document: &mut Document, secrets: Secrets) {
         let nats = document.section("nats");
         match &self.choice {
             Choice::Variables => {}
@@ -156,7 +157,7 @@ impl Server {
     }
 }
 
-pub(crate) fn variables_name_server() -> bool {
+pub fn variables_name_server() -> bool {
     variable::read(SERVERS_VARIABLE).is_some() || variable::read(CONTEXT_VARIABLE).is_some()
 }
 

@@ -2,28 +2,28 @@
 //! the durable exists, and which stream takes dead letters. Changes nothing there.
 
 use futures_util::future::join3;
-use serde::Deserialize as _;
-
-use super::draft::{Draft, Start};
-use crate::base::clock::Timestamp;
-use crate::config::Settings;
-use crate::jetstream::api::{ConsumerConfig, ConsumerInfo, StreamConfig, nanoseconds};
-use crate::nats::{
+use jetsink_base::clock::Timestamp;
+use jetsink_config::Settings;
+use jetsink_jetstream::api::{ConsumerConfig, ConsumerInfo, StreamConfig, nanoseconds};
+use jetsink_nats::{
     BindMode, Connection, ConsumerSettings, FactsReader, NatsError, StreamPages,
     find_capturing_stream, stream_configuration, unknown_stream,
 };
-use crate::operations::arguments::WrittenTime;
-use crate::pipeline::plan;
+use jetsink_pipeline::plan;
+use serde::Deserialize as _;
+
+use super::draft::{Draft, Start};
+use crate::arguments::WrittenTime;
 
 /// What the server says about the pipeline of a draft.
 #[derive(Debug)]
-pub(crate) struct Survey {
-    pub(crate) stream: StreamConfig,
+pub struct Survey {
+    pub stream: StreamConfig,
     /// `None` if the durable does not exist yet.
-    pub(crate) durable: Option<ConsumerInfo>,
-    pub(crate) dead_letter_subject: String,
+    pub durable: Option<ConsumerInfo>,
+    pub dead_letter_subject: String,
     /// The stream that captures that subject.
-    pub(crate) dead_letter_stream: Option<String>,
+    pub dead_letter_stream: Option<String>,
     /// The first message that the durable would deliver although it is older than the absolute
     /// `--since` of a backfill.
     before_start: Option<u64>,
@@ -31,7 +31,7 @@ pub(crate) struct Survey {
 
 /// Why there is no survey.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum SurveyError {
+pub enum SurveyError {
     #[error(transparent)]
     Server(#[from] NatsError),
     #[error(
@@ -56,7 +56,7 @@ pub(crate) enum SurveyError {
 
 impl Draft {
     /// Lets a derived durable record the transform's filters, most of which its name does not cover.
-    pub(crate) fn record_filter(&self, settings: &mut Settings) {
+    pub fn record_filter(&self, settings: &mut Settings) {
         if self.is_durable_derived {
             settings.consumer.filter_hash = Some(settings.gate.transform.filter_hash());
         }
@@ -64,7 +64,7 @@ impl Draft {
 
     /// The time before which nothing may be stored. A relative time and a daemon continue at the
     /// durable's position instead, so that their line can be repeated.
-    pub(crate) const fn exact_start(&self) -> Option<Timestamp> {
+    pub const fn exact_start(&self) -> Option<Timestamp> {
         match self.start {
             Some(Start::Time(WrittenTime::Absolute(time))) if self.is_backfill => Some(time),
             Some(Start::Time(_) | Start::Sequence(_)) | None => None,
@@ -72,7 +72,7 @@ impl Draft {
     }
 
     /// Refuses what the server rules out, and lets an existing durable continue at its position.
-    pub(crate) fn adapt(
+    pub fn adapt(
         &mut self,
         survey: &Survey,
         consumer: &ConsumerSettings,
@@ -140,13 +140,13 @@ async fn first_unsettled_before(
 
 impl Survey {
     /// Lets a pipeline run without dead letters until their stream exists.
-    pub(crate) fn await_missing_dead_letter_stream(&self, settings: &mut Settings) {
+    pub fn await_missing_dead_letter_stream(&self, settings: &mut Settings) {
         if self.dead_letter_stream.is_none() {
             settings.awaited_dead_letter = settings.dead_letter.take().map(Box::new);
         }
     }
 
-    pub(crate) async fn read(
+    pub async fn read(
         connection: &Connection,
         settings: &Settings,
         exact_start: Option<Timestamp>,

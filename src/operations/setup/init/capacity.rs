@@ -3,14 +3,15 @@
 
 use std::collections::BTreeMap;
 
-use crate::config::Settings;
-use crate::diagnostics::Level;
-use crate::nats::{Connection, NatsError};
-use crate::operations::capacity::{ConnectionCount, PipelineState, consumers};
+use jetsink_config::Settings;
+use jetsink_diagnostics::Level;
+use jetsink_nats::{Connection, NatsError};
+
+use crate::capacity::{ConnectionCount, PipelineState, consumers};
 
 /// Returns the warnings and notes. `command` has the secrets of the flags, which the files of the
 /// pipelines lack.
-pub(crate) async fn limits(
+pub async fn limits(
     connection: &Connection,
     command: &Settings,
     existing: &[&Settings],

@@ -6,23 +6,22 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use jetsink_base::input::{Input, SMALL_FILE};
+use jetsink_base::subject::SubjectPattern;
+use jetsink_sinks::shorthand;
 use toml::Value;
 
-use crate::base::input::{Input, SMALL_FILE};
-use crate::base::subject::SubjectPattern;
-use crate::sinks::Forms;
-
 /// A `*.toml` or `*.off` file.
-pub(crate) struct ExistingFile {
+pub struct ExistingFile {
     /// The name without these endings.
-    pub(crate) name: String,
-    pub(crate) path: PathBuf,
-    pub(crate) is_off: bool,
+    pub name: String,
+    pub path: PathBuf,
+    pub is_off: bool,
     document: Value,
 }
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ExistingFilesError {
+pub enum ExistingFilesError {
     #[error("cannot read the directory {}: {}", .0.display(), .1)]
     Directory(PathBuf, std::io::Error),
     #[error("{} cannot be read as TOML, so jetsink cannot tell what it covers; correct or remove it", .0.display())]
@@ -30,7 +29,7 @@ pub(crate) enum ExistingFilesError {
 }
 
 /// The files of a directory, which need not exist.
-pub(crate) fn read(directory: &Path) -> Result<Vec<ExistingFile>, ExistingFilesError> {
+pub fn read(directory: &Path) -> Result<Vec<ExistingFile>, ExistingFilesError> {
     let unreadable = |error| ExistingFilesError::Directory(directory.to_owned(), error);
     let entries = match directory.read_dir() {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
@@ -60,11 +59,7 @@ pub(crate) fn read(directory: &Path) -> Result<Vec<ExistingFile>, ExistingFilesE
 }
 
 /// The tables in which running pipelines store this stream.
-pub(crate) fn running_parts<'a>(
-    files: &'a [ExistingFile],
-    stream: &str,
-    sink: &str,
-) -> Vec<&'a str> {
+pub fn running_parts<'a>(files: &'a [ExistingFile], stream: &str, sink: &str) -> Vec<&'a str> {
     let running = files
         .iter()
         .filter(|file| !file.is_off && file.stream() == Some(stream));
@@ -77,38 +72,38 @@ impl ExistingFile {
             .try_fold(&self.document, |value, key| value.get(*key))
     }
 
-    pub(crate) fn text(&self, path: &[&str]) -> Option<&str> {
+    pub fn text(&self, path: &[&str]) -> Option<&str> {
         self.value(path)?.as_str()
     }
 
     /// `None` for a shared file.
-    pub(crate) fn stream(&self) -> Option<&str> {
+    pub fn stream(&self) -> Option<&str> {
         self.text(&["consumer", "stream"])
     }
 
-    pub(crate) fn has_sink(&self, sink: &str) -> bool {
+    pub fn has_sink(&self, sink: &str) -> bool {
         self.value(&["sink", sink]).is_some()
     }
 
     /// Its directory, table or index in a sink of this kind.
-    pub(crate) fn own_part(&self, sink: &str) -> Option<&str> {
-        let keys = Forms::of(sink).own_part_keys;
+    pub fn own_part(&self, sink: &str) -> Option<&str> {
+        let keys = shorthand::forms_of(sink).own_part_keys;
         keys.iter().find_map(|key| self.text(&["sink", sink, key]))
     }
 
     /// Whether it can remove the rows of its table.
-    pub(crate) fn is_mirror(&self, sink: &str) -> bool {
+    pub fn is_mirror(&self, sink: &str) -> bool {
         ["key", "ledger"]
             .into_iter()
             .all(|key| self.value(&["sink", sink, key]).is_some())
     }
 
-    pub(crate) fn is_replica(&self, sink: &str) -> bool {
+    pub fn is_replica(&self, sink: &str) -> bool {
         self.value(&["sink", sink, "replica"]) == Some(&Value::Boolean(true))
     }
 
     /// Empty if it reads the whole stream.
-    pub(crate) fn filters(&self) -> Vec<SubjectPattern> {
+    pub fn filters(&self) -> Vec<SubjectPattern> {
         let Some(filters) = self.value(&["consumer", "filter_subjects"]) else {
             return Vec::new();
         };

@@ -1,14 +1,15 @@
 //! Gives new pipelines smaller batches if their directory would need too much memory
 //! (docs/guides/pipelines.md#memory).
 
-use crate::base::value::ByteSize;
-use crate::config::{Entry, Loaded, Origin, Settings};
-use crate::operations::setup::columns::Setting;
-use crate::operations::setup::flags::Document;
-use crate::pipeline::memory::Peak;
+use jetsink_base::value::ByteSize;
+use jetsink_config::{Entry, Loaded, Origin, Settings};
+use jetsink_pipeline::memory::Peak;
+
+use crate::setup::columns::Setting;
+use crate::setup::flags::Document;
 
 /// The default limit of the Helm chart.
-pub(crate) const TARGET_BYTES: usize = 512 << 20;
+pub const TARGET_BYTES: usize = 512 << 20;
 /// The values of `batch_bytes` to try. With less than the last, a single message of the usual
 /// `max_payload` would fill a pipeline.
 const BATCH_BYTES: [usize; 6] = [16 << 20, 8 << 20, 4 << 20, 2 << 20, 1 << 20, 512 << 10];
@@ -18,17 +19,17 @@ const BYTES_PER_MESSAGE: usize = 1024;
 const PARKED_PARTS_PER_BATCH: usize = 4;
 
 /// A file that is about to be written.
-pub(crate) struct NewPipeline {
-    pub(crate) name: String,
+pub struct NewPipeline {
+    pub name: String,
     /// The sections that the shared file does not have.
-    pub(crate) document: Document,
+    pub document: Document,
     /// Its settings, with those that it inherits.
-    pub(crate) loaded: Loaded,
-    pub(crate) has_smaller_batches: bool,
+    pub loaded: Loaded,
+    pub has_smaller_batches: bool,
 }
 
 /// Halves the batches of the new pipelines until the directory fits, and returns its peak.
-pub(crate) fn fit(existing: &[&Settings], new: &mut [NewPipeline]) -> Peak {
+pub fn fit(existing: &[&Settings], new: &mut [NewPipeline]) -> Peak {
     let peak = |new: &[NewPipeline]| {
         let new = new.iter().map(|pipeline| &pipeline.loaded.settings);
         Peak::of(existing.iter().copied().chain(new))

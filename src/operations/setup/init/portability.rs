@@ -3,10 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use jetsink_base::text::{on_one_line, shell_word};
+use jetsink_config::{Loaded, Origin, variable_of};
 use serde_json::Value;
-
-use crate::base::text::{on_one_line, shell_word};
-use crate::config::{Loaded, Origin, variable_of};
 
 /// The beginnings of the keys that choose the server and the account.
 const ACCOUNT_KEYS: [&str; 11] = [
@@ -24,7 +23,7 @@ const ACCOUNT_KEYS: [&str; 11] = [
 ];
 
 /// Returns a note for each context and each path in a configuration.
-pub(crate) fn dependencies(loaded: &Loaded) -> Vec<String> {
+pub fn dependencies(loaded: &Loaded) -> Vec<String> {
     let mut notes = Vec::new();
     for (key, value) in written_texts(loaded) {
         let name = key.rsplit('.').next().unwrap_or_default();
@@ -52,7 +51,7 @@ fn is_path(name: &str, value: &str) -> bool {
 
 /// Lines with the keys in which the account of the files differs from that of the command, and with
 /// the remedy.
-pub(crate) fn differences(files: &Loaded, command: &Loaded) -> String {
+pub fn differences(files: &Loaded, command: &Loaded) -> String {
     let in_files = written_texts(files);
     let in_command = written_texts(command);
     let mut keys: BTreeSet<_> = in_files.keys().chain(in_command.keys()).copied().collect();

@@ -1,13 +1,14 @@
 //! Names the triggers, constraints and columns that can make the copy of a table differ from its source.
 
-use crate::base::text::on_one_line;
-use crate::config::Settings;
-use crate::operations::subject_tables::SubjectTable;
-use crate::sinks::ReadBackError;
-use crate::sinks::table::catalog::TableCatalog;
+use jetsink_base::text::on_one_line;
+use jetsink_config::Settings;
+use jetsink_sinks_contract::ReadBackError;
+use jetsink_sinks_contract::sql::catalog::TableCatalog;
+
+use crate::subject_tables::SubjectTable;
 
 /// Returns the warnings and notes for the tables that have just got a pipeline.
-pub(crate) async fn differences(
+pub async fn differences(
     catalog: &dyn TableCatalog,
     copies: &[SubjectTable],
 ) -> Result<Vec<String>, ReadBackError> {
@@ -63,7 +64,7 @@ fn mysql_column_warnings(copies: &[SubjectTable]) -> Vec<String> {
 }
 
 /// The warning that these new pipelines of a replica skip events, which can be the only source of rows.
-pub(crate) fn late_start(copies: &[SubjectTable], settings: &Settings) -> Option<String> {
+pub fn late_start(copies: &[SubjectTable], settings: &Settings) -> Option<String> {
     let start = settings.consumer.start_sequence.filter(|start| *start > 1);
     let start = start.filter(|_| !copies.is_empty())?;
     Some(format!(

@@ -7,19 +7,20 @@ use std::fs::OpenOptions;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
-use crate::base::input::{Input, SMALL_FILE, expand_home};
-use crate::base::subject::SubjectPattern;
-use crate::config::Settings;
-use crate::config::directory::is_generated;
-use crate::nats::Connection;
-use crate::operations::setup::init::existing_files::{self, ExistingFile};
-use crate::operations::subject_tables::{TableSearch, TableSearchError};
+use jetsink_base::input::{Input, SMALL_FILE, expand_home};
+use jetsink_base::subject::SubjectPattern;
+use jetsink_config::Settings;
+use jetsink_config::directory::is_generated;
+use jetsink_nats::Connection;
+
+use crate::setup::init::existing_files::{self, ExistingFile};
+use crate::subject_tables::{TableSearch, TableSearchError};
 
 const SELECTION_FILE: &str = "subjects.txt";
 const SELECTION_HEADING: &str = "# A backfill is complete only if these subjects have tables. Each line is a stream and a filter.\n";
 
 /// The streams of a directory that have a table for each subject, and their filters.
-pub(crate) struct Selection {
+pub struct Selection {
     directory: PathBuf,
     /// Pairs of a stream and a filter.
     lines: Vec<(String, String)>,
@@ -27,7 +28,7 @@ pub(crate) struct Selection {
 
 impl Selection {
     /// Without a readable file, all subjects count as selected, so that none is overlooked.
-    pub(crate) fn read(directory: &Path) -> Self {
+    pub fn read(directory: &Path) -> Self {
         let directory = expand_home(directory).to_path_buf();
         let text = Input::File(&directory.join(SELECTION_FILE)).text(SMALL_FILE);
         let text = text.unwrap_or_default();
@@ -39,12 +40,12 @@ impl Selection {
         Self { directory, lines }
     }
 
-    pub(crate) fn path(&self) -> PathBuf {
+    pub fn path(&self) -> PathBuf {
         self.directory.join(SELECTION_FILE)
     }
 
     /// Appends the filters that the file lacks. No filter stands for all subjects.
-    pub(crate) fn add(&self, stream: &str, filters: &[String]) -> io::Result<()> {
+    pub fn add(&self, stream: &str, filters: &[String]) -> io::Result<()> {
         let everything = filters.is_empty().then_some(">");
         let known = self.filters(stream);
         let new: String = (filters.iter().map(String::as_str).chain(everything))
@@ -66,7 +67,7 @@ impl Selection {
     }
 
     /// One of these named pipelines for each stream that has a table for each subject.
-    pub(crate) fn examples<'a>(&self, pipelines: &[(&String, &'a Settings)]) -> Vec<&'a Settings> {
+    pub fn examples<'a>(&self, pipelines: &[(&String, &'a Settings)]) -> Vec<&'a Settings> {
         let mut examples: Vec<&Settings> = Vec::new();
         for &(name, settings) in pipelines {
             let consumer = &settings.consumer;
@@ -83,7 +84,7 @@ impl Selection {
     }
 
     /// The selected subjects of the `example`'s stream that need a table, and that no file covers.
-    pub(crate) async fn without_table(
+    pub async fn without_table(
         &self,
         connection: &Connection,
         example: &Settings,
@@ -118,11 +119,7 @@ impl Selection {
 
 /// The subjects of the stream that these files store in this kind of sink, or leave out on purpose.
 /// An empty file that is turned off leaves out the subjects of its name.
-pub(crate) fn covering_filters(
-    files: &[ExistingFile],
-    stream: &str,
-    sink: &str,
-) -> Vec<SubjectPattern> {
+pub fn covering_filters(files: &[ExistingFile], stream: &str, sink: &str) -> Vec<SubjectPattern> {
     let of_file = |file: &ExistingFile| match file.stream() {
         None if file.is_off => Vec::from_iter(SubjectPattern::parse(&file.name)),
         Some(name) if name == stream && file.has_sink(sink) => file.filters(),

@@ -4,7 +4,7 @@
 //! `source_settings` says what a replica needs of Debezium and of its source. `coverage` finds the
 //! subjects without a table.
 
-pub(crate) mod advice;
-pub(crate) mod coverage;
-pub(crate) mod source_settings;
-pub(crate) mod subject;
+pub mod advice;
+pub mod coverage;
+pub mod source_settings;
+pub mod subject;

@@ -1,8 +1,9 @@
 //! Says what Debezium and the source database must be set to, so that a replica equals its source.
 //! The events do not show these settings.
 
-use crate::base::text::on_one_line;
-use crate::operations::subject_tables::SubjectTable;
+use jetsink_base::text::on_one_line;
+
+use crate::subject_tables::SubjectTable;
 
 const ALL_SOURCES: &str = "\
 The copy equals its source only if Debezium Server has these settings (docs/guides/replica.md). If it has
@@ -27,7 +28,7 @@ update omits such a value: with a vector or most arrays it becomes a dead letter
 ";
 
 /// Returns whole lines. `copies` are the tables that have just got a replica's pipeline.
-pub(crate) fn advice_for(copies: &[SubjectTable]) -> String {
+pub fn advice_for(copies: &[SubjectTable]) -> String {
     let of_debezium = || copies.iter().filter(|table| table.debezium.is_some());
     if of_debezium().next().is_none() {
         return String::new();

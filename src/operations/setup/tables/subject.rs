@@ -1,15 +1,16 @@
 //! Proposes the pipeline of one subject.
 
-use crate::config::{ConfigError, Settings};
-use crate::nats::{Connection, NatsError};
-use crate::operations::setup::columns::{
+use jetsink_config::{ConfigError, Settings};
+use jetsink_nats::{Connection, NatsError};
+use jetsink_sinks_contract::sql::features::ReplicaObstacle;
+use jetsink_stages::transform::DebeziumOrigin;
+
+use crate::setup::columns::{
     ChoiceObstacle, ColumnProposer, DEFAULT_SAMPLE_SIZE, Proposal, SampleError, Setting,
     TableMisfit, UnsuitableConfiguration, has_builtin_columns,
 };
-use crate::operations::setup::flags::Document;
-use crate::operations::subject_tables::SubjectTable;
-use crate::sinks::table::features::ReplicaObstacle;
-use crate::stages::transform::DebeziumOrigin;
+use crate::setup::flags::Document;
+use crate::subject_tables::SubjectTable;
 
 const WAIT_FOR_PARENTS: &str = "how long a row waits for the row that it refers to";
 const REPLICA: &str = "the source has already run the triggers and checked the foreign keys";
@@ -20,16 +21,16 @@ const FLATTENED_DELETES: &str = "its events are flattened, so a delete (__delete
     a row; remove ExtractNewRecordState from Debezium, and publish a new snapshot to an empty stream";
 
 /// What jetsink has proposed for one subject.
-pub(crate) struct SubjectPipeline {
+pub struct SubjectPipeline {
     /// The lines that tell the user about it.
-    pub(crate) description: Vec<String>,
+    pub description: Vec<String>,
     /// Whether it has a key and a ledger, so that it can remove rows.
-    pub(crate) is_mirror: bool,
+    pub is_mirror: bool,
 }
 
 /// Why a subject gets no pipeline.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum SubjectError {
+pub enum SubjectError {
     /// The other subjects can still get theirs.
     #[error("{0}")]
     LeftOut(String),
@@ -43,7 +44,7 @@ pub(crate) enum SubjectError {
 
 impl SubjectPipeline {
     /// Adds the proposal to the `document` of the subject's flags.
-    pub(crate) async fn propose(
+    pub async fn propose(
         table: &SubjectTable,
         document: &mut Document,
         connection: &Connection,

@@ -3,17 +3,18 @@
 
 use std::sync::Arc;
 
+use jetsink_base::clock::{Clock as _, SystemClock, Timestamp};
+use jetsink_config::Settings;
+use jetsink_diagnostics::Level;
+use jetsink_jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds};
+use jetsink_jetstream::preflight::DestinationHistory;
+use jetsink_message::envelope::SourceNames;
+use jetsink_sinks_contract::{DestinationCheck, ListedData, OpenError, UnrecognizedContents};
+
 use super::LoadError;
-use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::config::Settings;
-use crate::diagnostics::Level;
-use crate::jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds};
-use crate::jetstream::preflight::DestinationHistory;
-use crate::message::envelope::SourceNames;
-use crate::pipeline::changes::harm::{Harm, HarmKind};
-use crate::pipeline::changes::review::{DestinationState, Review};
-use crate::pipeline::check_sink;
-use crate::sinks::{DestinationCheck, ListedData, OpenError, UnrecognizedContents};
+use crate::changes::harm::{Harm, HarmKind};
+use crate::changes::review::{DestinationState, Review};
+use crate::check_sink;
 
 #[derive(Debug, Default)]
 pub(super) struct DestinationPlan {

@@ -13,6 +13,12 @@ mod destination;
 mod replaced;
 mod start;
 
+use jetsink_base::text::counted;
+use jetsink_config::Settings;
+use jetsink_jetstream::api::{ConsumerInfo, DurableStart, StreamInfo};
+use jetsink_nats::{ApiError, Connection, NatsError, Spare, Successor, has_client, spare_name};
+use jetsink_sinks_contract::OpenError;
+use jetsink_stages::GateError;
 use tracing::info;
 
 use self::destination::DestinationPlan;
@@ -21,16 +27,10 @@ use super::harm::{Harm, HarmKind, Refusal};
 use super::mark;
 use super::record::PipelineRecord;
 use super::review::Review;
-use crate::base::text::counted;
-use crate::config::Settings;
-use crate::jetstream::api::{ConsumerInfo, DurableStart, StreamInfo};
-use crate::nats::{ApiError, Connection, NatsError, Spare, Successor, has_client, spare_name};
-use crate::sinks::OpenError;
-use crate::stages::GateError;
 
 /// Why a load does not begin. Except after `Interrupted`, the durable is as it was.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum LoadError {
+pub enum LoadError {
     #[error(transparent)]
     Server(#[from] NatsError),
     #[error(transparent)]
@@ -90,7 +90,7 @@ pub(crate) enum LoadError {
 
 /// A load that has passed all checks, and has changed nothing yet.
 #[derive(Debug)]
-pub(crate) struct LoadPlan {
+pub struct LoadPlan {
     stream: StreamInfo,
     durable: ConsumerInfo,
     successor: Successor,
@@ -101,7 +101,7 @@ pub(crate) struct LoadPlan {
 
 impl LoadPlan {
     /// Without a `start`, the load has that with which the durable was first created.
-    pub(crate) async fn find(
+    pub async fn find(
         connection: &Connection,
         settings: &Settings,
         start: Option<DurableStart>,
@@ -152,7 +152,7 @@ impl LoadPlan {
     }
 
     /// Moves the durable. Returns sentences that say what the backfill will do.
-    pub(crate) async fn begin(
+    pub async fn begin(
         self,
         connection: &Connection,
         settings: &Settings,

@@ -3,15 +3,15 @@
 
 use std::collections::BTreeMap;
 
+use jetsink_config::Settings;
+use jetsink_delivery::{Effect, Gate as _};
+use jetsink_jetstream::api::{ConsumerInfo, StreamInfo};
+use jetsink_message::envelope::{Origin, SourceNames};
+use jetsink_nats::{Connection, StreamMessage, StreamScanner};
+use jetsink_stages::Gate;
 use roaring::RoaringTreemap;
 
 use super::LoadError;
-use crate::config::Settings;
-use crate::delivery::{Effect, Gate as _};
-use crate::jetstream::api::{ConsumerInfo, StreamInfo};
-use crate::message::envelope::{Origin, SourceNames};
-use crate::nats::{Connection, StreamMessage, StreamScanner};
-use crate::stages::Gate;
 
 /// More than the metadata of a durable can list, unless their sequences are dense.
 const MAX_ORIGINALS: usize = 500_000;

@@ -1,10 +1,11 @@
 //! Finds the sequence at which a load begins, and refuses one that would skip messages.
 
+use jetsink_base::clock::Timestamp;
+use jetsink_jetstream::api::{DurableStart, StreamInfo, nanoseconds};
+use jetsink_nats::StreamPages;
+
 use super::LoadError;
-use crate::base::clock::Timestamp;
-use crate::jetstream::api::{DurableStart, StreamInfo, nanoseconds};
-use crate::nats::StreamPages;
-use crate::pipeline::changes::review::Review;
+use crate::changes::review::Review;
 
 impl Review<'_> {
     pub(super) async fn first_to_load(

@@ -1,7 +1,8 @@
 use std::path::Path;
 
+use jetsink_config::{self as config, Environment};
+
 use super::*;
-use crate::config::{self, Environment};
 
 const BY_EMAIL: &str = "http = { url = 'http://127.0.0.1:1/{payload.email}' }";
 

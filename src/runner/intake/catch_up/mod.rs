@@ -16,22 +16,22 @@ mod wait;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use jetsink_delivery::{ConsumerFacts, Order, Received};
+use jetsink_disposition::{Death, LeftBehind};
+use jetsink_message::envelope::{Identity, Incarnation};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
 use self::wait::{CatchUpFailure, CatchUpProgress, CatchUpRules, CatchUpWait, UnsettledCount};
-use crate::delivery::{ConsumerFacts, Order, Received};
-use crate::disposition::{Death, LeftBehind};
-use crate::message::envelope::{Identity, Incarnation};
-use crate::runner::binding::Durable;
-use crate::runner::context::RunnerContext;
-use crate::runner::outcome::RunError;
-use crate::runner::output::Output;
-use crate::runner::work::Work;
+use crate::binding::Durable;
+use crate::context::RunnerContext;
+use crate::outcome::RunError;
+use crate::output::Output;
+use crate::work::Work;
 
 /// The part of the intake that holds messages back while older ones may be missing.
-pub(in crate::runner) struct CatchUp {
+pub(crate) struct CatchUp {
     order: Order,
     strict: bool,
     /// The identity and the rules of the latest durable. It is `None` if that durable needs no
@@ -71,22 +71,22 @@ enum ClientsAtStartup {
 
 /// The state of the durable, and the unsettled messages in memory before it was requested.
 #[derive(Debug)]
-pub(in crate::runner) struct CatchUpPoll {
+pub(crate) struct CatchUpPoll {
     facts: ConsumerFacts,
     in_memory_before: BTreeSet<Identity>,
 }
 
 /// The state of the rest of the event loop when the server's count arrives.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::runner) struct PullConditions {
+pub(crate) struct PullConditions {
     /// Nothing but the catch-up limits the pulls.
-    pub(in crate::runner) may_pull: bool,
+    pub(crate) may_pull: bool,
     /// Unsettled messages that a backfill keeps without their payloads. They are not missing.
-    pub(in crate::runner) messages_beyond_range: usize,
+    pub(crate) messages_beyond_range: usize,
 }
 
 impl CatchUp {
-    pub(in crate::runner) fn new(context: &Arc<RunnerContext>) -> Self {
+    pub(crate) fn new(context: &Arc<RunnerContext>) -> Self {
         let settings = &context.settings;
         Self {
             order: settings.order,
@@ -129,18 +129,18 @@ impl CatchUp {
     }
 
     /// Ends a wait and passes on the collected messages, because their durable is gone.
-    pub(in crate::runner) fn forget_durable(&mut self, output: &mut Output) {
+    pub(crate) fn forget_durable(&mut self, output: &mut Output) {
         output.put_back(self.end_wait());
         self.last_delivery = Some(0);
     }
 
-    pub(in crate::runner) const fn keeps_order(&self) -> bool {
+    pub(crate) const fn keeps_order(&self) -> bool {
         self.durable.is_some()
     }
 
     /// Begins a wait if the deliveries have a gap in their numbers, or include a redelivery. Call
     /// it before any of them is [held](Self::hold).
-    pub(in crate::runner) fn observe(&mut self, deliveries: &[Received], now: Instant) {
+    pub(crate) fn observe(&mut self, deliveries: &[Received], now: Instant) {
         let of_durable = self.durable.map(|(_, rules)| rules);
         let Some(rules) = of_durable.or_else(|| self.wait().map(CatchUpWait::rules)) else {
             return;
@@ -198,20 +198,20 @@ impl CatchUp {
 
     /// Makes the next delivery count as a gap. Messages that were given back are missing now,
     /// although the numbers of the deliveries do not show that.
-    pub(in crate::runner) fn note_given_back(&mut self) {
+    pub(crate) fn note_given_back(&mut self) {
         self.last_delivery = None;
         self.requests = JoinSet::new();
     }
 
     /// Returns how many messages the open pulls can ask for together. Returns `None` if nothing is
     /// missing.
-    pub(in crate::runner) fn wanted(&self, now: Instant) -> Option<usize> {
+    pub(crate) fn wanted(&self, now: Instant) -> Option<usize> {
         self.wait()
             .map(|wait| wait.wanted(self.context.unacked.room_with_reserve(), now))
     }
 
     /// Asks for the state of the durable, if that is due.
-    pub(in crate::runner) fn request_if_due(&mut self, output: &Output, now: Instant) {
+    pub(crate) fn request_if_due(&mut self, output: &Output, now: Instant) {
         let is_due = self.wait().is_some_and(|wait| wait.next_request() <= now);
         // Messages that are being given back would count as being here.
         if !is_due || !self.requests.is_empty() || output.status().is_giving_back {
@@ -377,7 +377,7 @@ impl CatchUp {
     }
 
     /// Ends a wait by giving the collected messages back, so that the next daemon can sort them.
-    pub(in crate::runner) fn give_back(&mut self, output: &mut Output) {
+    pub(crate) fn give_back(&mut self, output: &mut Output) {
         if self.is_waiting() {
             output.give_back(self.end_wait());
             self.note_given_back();
@@ -412,7 +412,7 @@ impl CatchUp {
     }
 
     /// Returns the time at which the loop must wake for a pull or a request.
-    pub(in crate::runner) fn next_wake(&self, now: Instant) -> Option<Instant> {
+    pub(crate) fn next_wake(&self, now: Instant) -> Option<Instant> {
         self.wait()?
             .wake_times()
             .into_iter()
@@ -421,11 +421,11 @@ impl CatchUp {
     }
 
     /// Returns the text for readiness.
-    pub(in crate::runner) fn detail(&self) -> Option<Arc<str>> {
+    pub(crate) fn detail(&self) -> Option<Arc<str>> {
         self.wait()?.detail()
     }
 
-    pub(in crate::runner) fn is_waiting(&self) -> bool {
+    pub(crate) fn is_waiting(&self) -> bool {
         self.wait().is_some()
     }
 

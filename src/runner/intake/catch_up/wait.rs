@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::runner::binding::Durable;
-use crate::runner::delivery_count::can_spare_a_delivery;
+use crate::binding::Durable;
+use crate::delivery_count::can_spare_a_delivery;
 
 /// The longest step of a durable's `backoff` that jetsink waits for. Steps can be hours.
 const MAX_BACKOFF: Duration = Duration::from_secs(300);

@@ -4,10 +4,11 @@
 //! its parent row. A half that fails is halved again, until the bad record fails alone and the good
 //! records are stored.
 
+use jetsink_delivery::{Admitted, Origin};
+use jetsink_disposition::Fault;
+
 use super::Round;
-use crate::delivery::{Admitted, Origin};
-use crate::disposition::Fault;
-use crate::runner::retry::FailedRecords;
+use crate::retry::FailedRecords;
 
 impl Round<'_> {
     /// Removes and returns the records that failed together because an unknown record among them

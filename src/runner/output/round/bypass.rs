@@ -5,16 +5,16 @@
 
 use std::collections::VecDeque;
 
+use jetsink_delivery::Admitted;
+use jetsink_disposition::backpressure::Isolation;
 use tokio::time::Instant;
 
 use super::{HeldAck, Round};
-use crate::delivery::Admitted;
-use crate::disposition::backpressure::Isolation;
-use crate::runner::output::admit::CheckThreads;
-use crate::runner::queues::KeyOrder;
-use crate::runner::retry::FailedRecords;
-use crate::runner::work::PendingRetry;
-use crate::runner::writer::{Admittance, WriteEnd};
+use crate::output::admit::CheckThreads;
+use crate::queues::KeyOrder;
+use crate::retry::FailedRecords;
+use crate::work::PendingRetry;
+use crate::writer::{Admittance, WriteEnd};
 
 impl Round<'_> {
     pub(super) fn has_blocker(&self, group: &[Admitted]) -> bool {

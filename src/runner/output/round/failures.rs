@@ -12,14 +12,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_delivery::{Admitted, Committed, Origin};
+use jetsink_disposition::backpressure::{DeferReason, Isolation};
+use jetsink_disposition::{Absence, Fault, RetryClass};
 use tokio::time::Instant;
 
 use super::{Round, RoundPurpose};
-use crate::delivery::{Admitted, Committed, Origin};
-use crate::disposition::backpressure::{DeferReason, Isolation};
-use crate::disposition::{Absence, Fault, RetryClass};
-use crate::runner::retry::{AssessedWrite, FailedRecords, FailureAssessment};
-use crate::runner::work::Work;
+use crate::retry::{AssessedWrite, FailedRecords, FailureAssessment};
+use crate::work::Work;
 
 /// The records of one write that are neither stored nor rejected.
 pub(super) struct UnstoredRecords {

@@ -9,16 +9,16 @@
 use std::cmp::Reverse;
 use std::collections::{HashMap, VecDeque};
 
+use jetsink_delivery::Admitted;
+use jetsink_disposition::{Destination, RetryHistory};
+use jetsink_message::envelope::Identity;
 use tokio::time::Instant;
 
 use super::{Round, RoundPurpose};
-use crate::delivery::Admitted;
-use crate::disposition::{Destination, RetryHistory};
-use crate::message::envelope::Identity;
-use crate::runner::output::admit::{Admission, CheckThreads};
-use crate::runner::queues::KeyOrder;
-use crate::runner::work::{PendingRetry, Work};
-use crate::runner::writer::WRITE_TIME_SLICE;
+use crate::output::admit::{Admission, CheckThreads};
+use crate::queues::KeyOrder;
+use crate::work::{PendingRetry, Work};
+use crate::writer::WRITE_TIME_SLICE;
 
 impl Round<'_> {
     /// Takes over the result of the checks, and divides the admitted records into groups.

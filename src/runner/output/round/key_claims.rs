@@ -4,12 +4,13 @@
 //! decides when the records of a round make and end their claims. If the sink has no ordered keys,
 //! the round has no `key_order`, and nothing is claimed.
 
+use jetsink_delivery::{Admitted, Origin, Turn};
+use jetsink_disposition::Fault;
+
 use super::{Round, RoundPurpose};
-use crate::delivery::{Admitted, Origin, Turn};
-use crate::disposition::Fault;
-use crate::runner::output::admit::Admission;
-use crate::runner::queues::{FirstTry, KeyOrder, OrderingRule};
-use crate::runner::work::PendingRetry;
+use crate::output::admit::Admission;
+use crate::queues::{FirstTry, KeyOrder, OrderingRule};
+use crate::work::PendingRetry;
 
 impl Round<'_> {
     /// Returns whether the keys decide which records the round may write. Otherwise the sink can

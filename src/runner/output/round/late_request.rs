@@ -5,10 +5,11 @@
 
 use std::collections::HashMap;
 
+use jetsink_delivery::InFlight;
+use jetsink_disposition::RetryHistory;
+use jetsink_message::envelope::Identity;
+
 use super::{Round, RoundExecutor, RoundOutcome, RoundPurpose};
-use crate::delivery::InFlight;
-use crate::disposition::RetryHistory;
-use crate::message::envelope::Identity;
 
 impl Round<'_> {
     /// Passes a late request to the event loop, with the earlier failures of its records. The
@@ -25,7 +26,7 @@ impl Round<'_> {
 
 impl RoundExecutor {
     /// Waits for the response to a late request, and handles it like the result of any write.
-    pub(in crate::runner) async fn finish_late_request(
+    pub(crate) async fn finish_late_request(
         &self,
         mut request: InFlight,
         histories: HashMap<Identity, RetryHistory>,

@@ -29,24 +29,24 @@ mod trial;
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, OnceLock};
 
+use jetsink_delivery::{Admitted, BacklogStrategy, Committed, KeyClaim, WriteOutcome};
+use jetsink_disposition::RetryHistory;
+use jetsink_message::envelope::Identity;
 use tokio::time::Instant;
 
 pub(super) use self::outcome::{Bypass, HeldAck, RoundOutcome, RoundPurpose};
 use super::admit::{CheckThreads, Checker};
-use crate::delivery::{Admitted, BacklogStrategy, Committed, KeyClaim, WriteOutcome};
-use crate::disposition::RetryHistory;
-use crate::message::envelope::Identity;
-use crate::runner::context::RunnerContext;
-use crate::runner::dead_letters::Parking;
-use crate::runner::queues::{KeyOrder, ReadyBatch};
-use crate::runner::retry::{FailureAttribution, ParentWaits, Refusals, RoundRefusals};
-use crate::runner::settings::TemporaryFailureAction;
-use crate::runner::settlement::{Redelivery, Settler};
-use crate::runner::work::Work;
-use crate::runner::writer::{Admittance, SinkWriter, WriteEnd};
+use crate::context::RunnerContext;
+use crate::dead_letters::Parking;
+use crate::queues::{KeyOrder, ReadyBatch};
+use crate::retry::{FailureAttribution, ParentWaits, Refusals, RoundRefusals};
+use crate::settings::TemporaryFailureAction;
+use crate::settlement::{Redelivery, Settler};
+use crate::work::Work;
+use crate::writer::{Admittance, SinkWriter, WriteEnd};
 
 /// Runs the rounds of one runner, several at once.
-pub(in crate::runner) struct RoundExecutor {
+pub(crate) struct RoundExecutor {
     checker: Checker,
     pub(super) writer: Arc<SinkWriter>,
     pub(super) refusals: Refusals,
@@ -96,7 +96,7 @@ struct Round<'a> {
 }
 
 impl RoundExecutor {
-    pub(in crate::runner) fn new(
+    pub(crate) fn new(
         checker: Checker,
         context: &Arc<RunnerContext>,
         writer: Arc<SinkWriter>,

@@ -3,17 +3,17 @@
 //! Such a *replay* stores messages that no durable has delivered, so nothing is acknowledged.
 //! Rejected messages go to the queue for dead letters, from which the command takes them.
 
+use jetsink_delivery::{Admitted, Committed, Received};
 use tokio_util::sync::CancellationToken;
 
 use super::{RoundExecutor, RoundPurpose};
-use crate::delivery::{Admitted, Committed, Received};
-use crate::runner::output::admit::CheckThreads;
-use crate::runner::queues::ReadyBatch;
-use crate::runner::work::{PendingRetry, Work};
+use crate::output::admit::CheckThreads;
+use crate::queues::ReadyBatch;
+use crate::work::{PendingRetry, Work};
 
 impl RoundExecutor {
     /// Checks and transforms one message. Returns `None` if the message is skipped or rejected.
-    pub(in crate::runner) async fn check(&self, received: Received) -> Option<Admitted> {
+    pub(crate) async fn check(&self, received: Received) -> Option<Admitted> {
         let work = vec![Work::New(received)];
         let mut admission = self.checker.admit(work, CheckThreads::One).await;
         admission.records.pop()
@@ -22,7 +22,7 @@ impl RoundExecutor {
     /// Tries once to store the records. Returns the stored records, and the records that can be
     /// tried again. A record that the sink refuses is rejected, and is in neither list. After
     /// `stop`, the requests in flight are completed, and no other begins.
-    pub(in crate::runner) async fn replay(
+    pub(crate) async fn replay(
         &self,
         records: Vec<Admitted>,
         stop: &CancellationToken,

@@ -5,10 +5,11 @@
 //! only the oldest record of each key may be sent, and keys are known only after the checks. So the
 //! scheduler passes on all queued messages, and the choice is made here.
 
+use jetsink_delivery::Admitted;
+
 use super::{Round, RoundPurpose};
-use crate::delivery::Admitted;
-use crate::runner::output::admit::Admission;
-use crate::runner::retry::trial_width;
+use crate::output::admit::Admission;
+use crate::retry::trial_width;
 
 impl Round<'_> {
     /// Reduces a trial to a few records, and returns the rest to the event loop. The candidates are

@@ -3,14 +3,15 @@
 use std::fmt;
 use std::path::Path;
 
+use jetsink_base::value::DataType;
+use jetsink_delivery::BoxFuture;
+
 use super::features::TableFeatures;
-use crate::base::value::DataType;
-use crate::delivery::BoxFuture;
-use crate::sinks::ReadBackError;
+use crate::ReadBackError;
 
 /// Reads the catalog of a sink's database. No method creates or changes anything, and each has a
 /// deadline.
-pub(crate) trait TableCatalog: Send + Sync {
+pub trait TableCatalog: Send + Sync {
     /// The table that the sink's settings name. The first of `tables` stands for them all.
     fn configured_table(&self) -> &str;
 
@@ -51,7 +52,7 @@ pub(crate) trait TableCatalog: Send + Sync {
 ///
 /// # Errors
 /// [`ReadBackError::Unsupported`] if the sink has no catalog.
-pub(crate) async fn read_configured_table(
+pub async fn read_configured_table(
     catalog: Option<&dyn TableCatalog>,
 ) -> Result<Option<ExistingTable>, ReadBackError> {
     let catalog = catalog.ok_or(ReadBackError::Unsupported)?;
@@ -60,11 +61,11 @@ pub(crate) async fn read_configured_table(
 
 /// A foreign key with an `ON DELETE` action.
 #[derive(Debug)]
-pub(crate) struct CascadingKey {
+pub struct CascadingKey {
     /// The table that has the foreign key, without its schema.
-    pub(crate) child: String,
+    pub child: String,
     /// The SQL that removes the action. `None` if the database cannot change a foreign key.
-    pub(crate) removal: Option<String>,
+    pub removal: Option<String>,
 }
 
 impl fmt::Debug for dyn TableCatalog {
@@ -77,52 +78,52 @@ impl fmt::Debug for dyn TableCatalog {
 
 /// A table of the destination.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ExistingTable {
-    pub(crate) name: String,
-    pub(crate) columns: Vec<ExistingColumn>,
+pub struct ExistingTable {
+    pub name: String,
+    pub columns: Vec<ExistingColumn>,
     /// Empty if the table has no primary key.
-    pub(crate) primary_key: Vec<String>,
+    pub primary_key: Vec<String>,
     /// The columns of each unique index.
-    pub(crate) unique_indexes: Vec<Vec<String>>,
+    pub unique_indexes: Vec<Vec<String>>,
     /// Only a [`TableCatalog`] fills this in.
-    pub(crate) sql: TableSql,
+    pub sql: TableSql,
 }
 
 /// What a statement for the setting `sql` must know about its table.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct TableSql {
-    pub(crate) quoted_name: String,
+pub struct TableSql {
+    pub quoted_name: String,
     /// Whether a `SELECT` with a condition and without a table needs `FROM DUAL`.
-    pub(crate) needs_dual: bool,
+    pub needs_dual: bool,
     /// Whether a default can read other columns of its row.
-    pub(crate) has_columns_in_defaults: bool,
+    pub has_columns_in_defaults: bool,
     /// Whether the numbers of rows come from sequences, which a supplied value does not advance.
-    pub(crate) has_sequences: bool,
+    pub has_sequences: bool,
 }
 
 /// What a statement for the setting `sql` must know about a column.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ColumnSql {
-    pub(crate) quoted_name: String,
+pub struct ColumnSql {
+    pub quoted_name: String,
     /// The `type` with which a parameter is converted as the column's own values are.
-    pub(crate) parameter_type: Option<DataType>,
+    pub parameter_type: Option<DataType>,
     /// Whether jetsink creates such a column for that `type`.
-    pub(crate) has_usual_type: bool,
+    pub has_usual_type: bool,
     /// The expression of its default.
-    pub(crate) default: Option<String>,
+    pub default: Option<String>,
     /// Whether it is `GENERATED ALWAYS AS IDENTITY`, so that only an insert can override its value.
-    pub(crate) is_identity: bool,
+    pub is_identity: bool,
     /// Whether the database numbers the rows in it.
-    pub(crate) is_auto_increment: bool,
+    pub is_auto_increment: bool,
 }
 
 impl ExistingTable {
-    pub(crate) fn column(&self, name: &str) -> Option<&ExistingColumn> {
+    pub fn column(&self, name: &str) -> Option<&ExistingColumn> {
         self.columns.iter().find(|column| column.name == name)
     }
 
     /// The columns of the table's only unique index, if they are all `NOT NULL`.
-    pub(crate) fn only_unique_key(&self) -> Option<&[String]> {
+    pub fn only_unique_key(&self) -> Option<&[String]> {
         let mut indexes = self.unique_indexes.iter().filter(|index| !index.is_empty());
         let index = indexes.next()?;
         let is_required =
@@ -132,19 +133,19 @@ impl ExistingTable {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct ExistingColumn {
-    pub(crate) name: String,
+pub struct ExistingColumn {
+    pub name: String,
     /// Its type, as the database names it.
-    pub(crate) type_name: String,
-    pub(crate) content: ColumnContent,
-    pub(crate) is_nullable: bool,
-    pub(crate) fallback: ColumnFallback,
-    pub(crate) sql: ColumnSql,
+    pub type_name: String,
+    pub content: ColumnContent,
+    pub is_nullable: bool,
+    pub fallback: ColumnFallback,
+    pub sql: ColumnSql,
 }
 
 /// What a column or the elements of its array hold, as far as that decides about its options.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ColumnContent {
+pub enum ColumnContent {
     Text,
     Uuid,
     Json,
@@ -156,14 +157,14 @@ pub(crate) enum ColumnContent {
 
 impl ColumnContent {
     /// Whether an empty string can only stand for NULL.
-    pub(crate) const fn refuses_empty_string(self) -> bool {
+    pub const fn refuses_empty_string(self) -> bool {
         matches!(self, Self::Time | Self::Uuid | Self::Other)
     }
 }
 
 /// A type of column that cannot read its values as Debezium sends them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum SpecialType {
+pub enum SpecialType {
     Bits,
     Hstore,
     /// `sparsevec` of pgvector.
@@ -174,7 +175,7 @@ pub(crate) enum SpecialType {
 
 impl SpecialType {
     /// Classifies a type by its name in the database. An array counts as its elements.
-    pub(crate) fn of(type_name: &str) -> Option<Self> {
+    pub fn of(type_name: &str) -> Option<Self> {
         let qualified = type_name.split(['(', ' ', '[']).next()?;
         // A type of an extension has the name of its schema, unless that is on the `search_path`.
         match qualified.rsplit('.').next()? {
@@ -191,7 +192,7 @@ impl SpecialType {
 
 /// What a column gets if an insert does not name it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ColumnFallback {
+pub enum ColumnFallback {
     Null,
     Default,
     /// The database always computes the value, and refuses any other.

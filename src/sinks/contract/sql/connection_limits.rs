@@ -3,12 +3,13 @@
 use std::fmt;
 use std::sync::Arc;
 
-use super::sql_failure::SqlFailure;
-use crate::base::value::Url;
-use crate::delivery::BoxFuture;
+use jetsink_base::value::Url;
+use jetsink_delivery::BoxFuture;
+
+use crate::sql::failure::SqlFailure;
 
 /// A database server, as one user of one database sees it.
-pub(crate) trait LimitedServer: Send + Sync + fmt::Debug {
+pub trait LimitedServer: Send + Sync + fmt::Debug {
     /// Sinks with equal URLs have the same limits. `None` if the URL cannot be read, or the
     /// database has no such limits.
     fn url(&self) -> Option<Url>;
@@ -19,23 +20,23 @@ pub(crate) trait LimitedServer: Send + Sync + fmt::Debug {
 
 /// The connections that a running sink holds.
 #[derive(Clone, Debug)]
-pub(crate) struct SinkConnections {
-    pub(crate) server: Arc<dyn LimitedServer>,
-    pub(crate) count: usize,
+pub struct SinkConnections {
+    pub server: Arc<dyn LimitedServer>,
+    pub count: usize,
 }
 
-pub(crate) enum ServerLimits {
+pub enum ServerLimits {
     /// The sink connects to a pooler, so the server's limits do not apply to it.
     Pooled,
     Direct(Vec<ConnectionLimit>),
 }
 
-pub(crate) struct ConnectionLimit {
+pub struct ConnectionLimit {
     /// Identifies the server, which can have several addresses.
-    pub(crate) server_id: String,
+    pub server_id: String,
     /// The setting, such as `CONNECTION LIMIT of role sink`.
-    pub(crate) name: String,
-    pub(crate) allowed: usize,
+    pub name: String,
+    pub allowed: usize,
     /// Without the connection that has read the limit.
-    pub(crate) used: usize,
+    pub used: usize,
 }

@@ -3,14 +3,15 @@
 //! The steps that connect and prepare a table return an [`SqlFailure`], which becomes a plain
 //! [`Fault`] wherever the cause does not matter.
 
+use jetsink_diagnostics::{Detail, KnownCause};
+use jetsink_disposition::Fault;
+
 use super::catalog::ExistingTable;
-use crate::diagnostics::{Detail, KnownCause};
-use crate::disposition::Fault;
-use crate::sinks::{OpenError, Outage, ReadBackError};
+use crate::{OpenError, Outage, ReadBackError};
 
 /// What keeps an SQL sink from opening.
 #[derive(Clone, Debug)]
-pub(crate) enum SqlFailureCause {
+pub enum SqlFailureCause {
     /// The server refuses the user or the password.
     Login,
     /// jetsink cannot read the password or the URL, or has no password for a server that wants one.
@@ -29,9 +30,9 @@ pub(crate) enum SqlFailureCause {
 
 /// A fault of an SQL sink, with its cause.
 #[derive(Debug)]
-pub(crate) struct SqlFailure {
-    pub(crate) cause: SqlFailureCause,
-    pub(crate) fault: Fault,
+pub struct SqlFailure {
+    pub cause: SqlFailureCause,
+    pub fault: Fault,
 }
 
 impl From<SqlFailure> for OpenError {
@@ -45,7 +46,7 @@ impl From<SqlFailure> for OpenError {
 
 impl SqlFailure {
     /// The sink is down for this cause.
-    pub(in crate::sinks) fn new(cause: SqlFailureCause, detail: impl Into<Detail>) -> Self {
+    pub fn new(cause: SqlFailureCause, detail: impl Into<Detail>) -> Self {
         let mut detail = detail.into();
         if matches!(cause, SqlFailureCause::ConnectionLimit) {
             detail = Detail::new(detail.as_str(), KnownCause::DatabaseConnectionLimit);
@@ -57,11 +58,11 @@ impl SqlFailure {
     }
 
     /// The text for logs.
-    pub(crate) fn detail(&self) -> &str {
+    pub fn detail(&self) -> &str {
         self.fault.detail()
     }
 
-    pub(crate) const fn is_connection_limit(&self) -> bool {
+    pub const fn is_connection_limit(&self) -> bool {
         matches!(self.cause, SqlFailureCause::ConnectionLimit)
     }
 }

@@ -1,13 +1,13 @@
 //! What a table does besides storing rows, and whether the setting `replica` can write to it
 //! (docs/reference/replica.md#triggers-and-foreign-keys).
 
-use crate::base::closed_set::closed_set;
-use crate::diagnostics::{Code, Finding};
+use jetsink_base::closed_set;
+use jetsink_diagnostics::{Code, Finding};
 
 closed_set! {
     /// What a row of the catalog query says about a table. The query takes the tag with which the
     /// row begins from here, and each member fills one field of [`TableFeatures`].
-    pub(in crate::sinks) enum TableFeature {
+    pub enum TableFeature {
         Name = "name",
         Ancestor = "ancestor",
         Grant = "grant",
@@ -22,28 +22,28 @@ closed_set! {
 
 /// The triggers, constraints and related tables of a table.
 #[derive(Debug, Default)]
-pub(crate) struct TableFeatures {
+pub struct TableFeatures {
     /// The table's name as `partition_ancestors` of other tables spells it.
     /// Empty if the table does not exist.
-    pub(crate) catalog_name: String,
+    pub catalog_name: String,
     /// The tables of which it is a partition, directly or not.
-    pub(crate) partition_ancestors: Vec<String>,
+    pub partition_ancestors: Vec<String>,
     /// The `GRANT` without which the user cannot see the table.
-    pub(crate) missing_grant: Option<String>,
+    pub missing_grant: Option<String>,
     /// MySQL: the `GRANT` without which the user sees no trigger of the table.
-    pub(in crate::sinks) missing_trigger_grant: Option<String>,
+    pub missing_trigger_grant: Option<String>,
     /// MySQL: the columns of the type `vector`, which jetsink cannot write.
-    pub(crate) vector_columns: Vec<String>,
+    pub vector_columns: Vec<String>,
     /// PostgreSQL: other tables can inherit from it, so a `DELETE` needs `ONLY` to spare their rows.
     /// That is not so for a partitioned table, which has no rows of its own.
-    pub(in crate::sinks) is_inheritable: bool,
+    pub is_inheritable: bool,
     is_view: bool,
     /// The rules and triggers that can store a row elsewhere, with the SQL that turns them off.
     routers: TableObjects,
     /// The `BEFORE INSERT` triggers, with the SQL that lets them fire for a replica too.
     filling_triggers: TableObjects,
     /// The `NOT NULL` columns that neither a default nor a trigger fills for a replica.
-    pub(in crate::sinks) required_columns: Vec<String>,
+    pub required_columns: Vec<String>,
 }
 
 /// Triggers or rules, and a statement for each.
@@ -55,7 +55,7 @@ struct TableObjects {
 
 /// Why a replica's rows would not arrive in a table.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum ReplicaObstacle {
+pub enum ReplicaObstacle {
     #[error("{0} is a view, where the rows of a replica can be lost; name the table behind it")]
     View(String),
     #[error(
@@ -81,7 +81,7 @@ pub(crate) enum ReplicaObstacle {
 impl TableFeatures {
     /// Reads the result of a catalog query. Each row has the tag of a [`TableFeature`], a name and
     /// a statement.
-    pub(in crate::sinks) fn from_rows(rows: Vec<Vec<Option<String>>>) -> Self {
+    pub fn from_rows(rows: Vec<Vec<Option<String>>>) -> Self {
         let mut features = Self::default();
         for row in rows {
             let mut values = row.into_iter();
@@ -106,7 +106,7 @@ impl TableFeatures {
     }
 
     /// Fails if a replica's rows would not arrive in the table, whatever their columns are.
-    pub(in crate::sinks) fn check_stores_rows(&self, table: &str) -> Result<(), ReplicaObstacle> {
+    pub fn check_stores_rows(&self, table: &str) -> Result<(), ReplicaObstacle> {
         let table = table.to_owned();
         if self.is_view {
             return Err(ReplicaObstacle::View(table));
@@ -122,7 +122,7 @@ impl TableFeatures {
     }
 
     /// Fails if a replica that writes these columns could not store its rows in the table.
-    pub(crate) fn check_replica(
+    pub fn check_replica(
         &self,
         table: &str,
         written_columns: &[&str],
@@ -148,7 +148,7 @@ impl TableFeatures {
     }
 
     /// Says that jetsink cannot see triggers. The text is the same for all tables of a database.
-    pub(crate) fn unseen_triggers_finding(&self) -> Option<Finding> {
+    pub fn unseen_triggers_finding(&self) -> Option<Finding> {
         let grant = self.missing_trigger_grant.as_ref()?;
         let text = "the user lacks the privilege TRIGGER, so jetsink cannot see whether the copy has triggers, \
             which would make it differ from its source";

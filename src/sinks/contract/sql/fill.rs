@@ -1,8 +1,9 @@
 //! What a sink offers to `jetsink audit --fill`.
 
-use crate::delivery::BoxFuture;
-use crate::message::record::Record;
-use crate::sinks::ReadBackError;
+use jetsink_delivery::BoxFuture;
+use jetsink_message::record::Record;
+
+use crate::ReadBackError;
 
 /// Sets one column in rows that are stored already. It never inserts a row.
 pub trait ColumnFill: Send {

@@ -2,14 +2,14 @@
 //! with which jetsink can write there.
 
 use super::catalog::{ColumnFallback, ExistingTable};
-use crate::sinks::TableOutline;
+use crate::TableOutline;
 
 /// The columns that jetsink creates if `columns` is not set, besides its bookkeeping columns.
-pub(crate) const BUILTIN_COLUMNS: [&str; 4] = ["subject", "message_id", "headers", "payload"];
+pub const BUILTIN_COLUMNS: [&str; 4] = ["subject", "message_id", "headers", "payload"];
 /// The columns by which jetsink recognizes a message in a table without a key.
-pub(crate) const IDENTITY_COLUMNS: [&str; 3] = ["stream", "stream_sequence", "timestamp"];
+pub const IDENTITY_COLUMNS: [&str; 3] = ["stream", "stream_sequence", "timestamp"];
 /// The columns that jetsink can add for itself. The settings decide which of them a table has.
-pub(crate) const BOOKKEEPING_COLUMNS: [&str; 8] = [
+pub const BOOKKEEPING_COLUMNS: [&str; 8] = [
     "stream",
     "stream_sequence",
     "timestamp",
@@ -22,7 +22,7 @@ pub(crate) const BOOKKEEPING_COLUMNS: [&str; 8] = [
 
 /// A change of the settings that needs no SQL from the user.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum TableRepair {
+pub enum TableRepair {
     /// Take the columns, the key and the ledger from a proposal for this table.
     Propose,
     /// Give these columns names that the table of an application has.
@@ -37,7 +37,7 @@ pub(crate) enum TableRepair {
 
 impl TableOutline {
     /// For a table that the sink has refused. `None` if the table itself must change.
-    pub(crate) fn repair_for(&self, table: &ExistingTable) -> Option<TableRepair> {
+    pub fn repair_for(&self, table: &ExistingTable) -> Option<TableRepair> {
         let absent = self.absent_columns(table);
         let needs_sql = self.values.iter().any(|(name, value)| {
             absent.contains(name) && IDENTITY_COLUMNS.contains(&value.to_string().as_str())
@@ -76,12 +76,12 @@ impl TableOutline {
     }
 
     /// Whether the table has each configured column, and needs a value for no other.
-    pub(crate) fn matches_columns_of(&self, table: &ExistingTable) -> bool {
+    pub fn matches_columns_of(&self, table: &ExistingTable) -> bool {
         self.absent_columns(table).is_empty() && self.unsupplied_columns(table).next().is_none()
     }
 
     /// The configured columns that the table lacks.
-    pub(crate) fn absent_columns(&self, table: &ExistingTable) -> Vec<String> {
+    pub fn absent_columns(&self, table: &ExistingTable) -> Vec<String> {
         let names = self.values.iter().map(|(name, _)| name);
         names
             .filter(|name| !has_column(table, name))
@@ -98,7 +98,7 @@ impl TableOutline {
             .filter(move |name| !self.configures(name))
     }
 
-    pub(crate) fn configures(&self, column: &str) -> bool {
+    pub fn configures(&self, column: &str) -> bool {
         self.values
             .iter()
             .any(|(name, _)| name.eq_ignore_ascii_case(column))
@@ -114,9 +114,10 @@ fn has_column(table: &ExistingTable, name: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_message::expression::RowExpression;
+
     use super::*;
-    use crate::message::expression::RowExpression;
-    use crate::sinks::table::catalog::{ColumnContent, ColumnSql, ExistingColumn};
+    use crate::sql::catalog::{ColumnContent, ColumnSql, ExistingColumn};
 
     /// Each column of the table needs a value.
     fn repair(existing: &str, configured: &str) -> Option<TableRepair> {

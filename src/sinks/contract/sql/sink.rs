@@ -3,16 +3,17 @@
 use std::fmt;
 use std::sync::Arc;
 
-use super::catalog::{ExistingTable, TableCatalog, read_configured_table};
+use jetsink_delivery::BoxFuture;
+use jetsink_message::envelope::SourceNames;
+
+use super::catalog::TableCatalog;
 use super::checked::CheckedSink;
 use super::connection_limits::SinkConnections;
-use super::sql_failure::SqlFailure;
-use crate::delivery::BoxFuture;
-use crate::message::envelope::SourceNames;
-use crate::sinks::{ColumnFill, ReadBackError, ReadScope, SinkTable};
+use crate::sql::failure::SqlFailure;
+use crate::{ColumnFill, ReadBackError, ReadScope};
 
 /// What the daemon and the commands can ask of the settings of an SQL sink.
-pub(crate) trait SqlSink: Send + Sync + fmt::Debug {
+pub trait SqlSink: Send + Sync + fmt::Debug {
     /// `None` if the sink has `sql`, and so names no table.
     fn catalog(&self) -> Option<Arc<dyn TableCatalog>>;
 
@@ -47,20 +48,8 @@ pub(crate) trait SqlSink: Send + Sync + fmt::Debug {
 
 /// The result of [`SqlSink::update_from_payload`].
 #[derive(Debug)]
-pub(crate) struct PayloadUpdate {
-    pub(crate) sql: String,
+pub struct PayloadUpdate {
+    pub sql: String,
     /// The values that jetsink would store, and that the statement skips or stores differently.
-    pub(crate) limit: Option<&'static str>,
-}
-
-impl SinkTable {
-    /// `None` unless the chosen sink names a table of an SQL database.
-    pub(crate) fn catalog(&self) -> Option<Arc<dyn TableCatalog>> {
-        self.abilities().sql?.catalog()
-    }
-
-    /// Reads the table of the chosen sink, as [`read_configured_table`] does.
-    pub(crate) async fn existing_table(&self) -> Result<Option<ExistingTable>, ReadBackError> {
-        read_configured_table(self.catalog().as_deref()).await
-    }
+    pub limit: Option<&'static str>,
 }

@@ -166,7 +166,7 @@ fn documents_that_an_ingest_pipeline_drops_are_counted_once() {
     let body = json!({ "items": [item("noop"), item("created"), item("noop")] }).to_string();
     let diverted = DivertedDocuments::default();
     diverted.count(&items(body.as_bytes(), 3).unwrap());
-    let notice = crate::delivery::SinkNotice::Discarded { messages: 2 };
+    let notice = jetsink_delivery::SinkNotice::Discarded { messages: 2 };
     assert_eq!(diverted.dropped.take_notice(), Some(notice));
     assert_eq!(diverted.dropped.take_notice(), None);
 }

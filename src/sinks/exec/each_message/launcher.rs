@@ -5,6 +5,8 @@ use std::io;
 use std::process::ExitStatus;
 use std::sync::Arc;
 
+use jetsink_disposition::Fault;
+use jetsink_message::envelope::Envelope;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::{ChildStdin, Command};
 use tokio::time::Instant;
@@ -12,14 +14,12 @@ use tracing::warn;
 
 use super::message_variables;
 use super::output::CommandOutput;
-use crate::disposition::Fault;
-use crate::message::envelope::Envelope;
-use crate::sinks::exec::error::StartError;
-use crate::sinks::exec::group::Group;
-use crate::sinks::exec::launch::{self, Environment};
-use crate::sinks::exec::process::SLOW_RESPONSE_THRESHOLD;
-use crate::sinks::exec::settings::ExecSettings;
-use crate::sinks::exec::stderr::LineBudget;
+use crate::error::StartError;
+use crate::group::Group;
+use crate::launch::{self, Environment};
+use crate::process::SLOW_RESPONSE_THRESHOLD;
+use crate::settings::ExecSettings;
+use crate::stderr::LineBudget;
 
 /// What outlasts a single command.
 pub(super) struct Launcher {

@@ -8,20 +8,20 @@ use std::os::unix::process::ExitStatusExt as _;
 use std::process::ExitStatus;
 use std::time::Duration;
 
+use jetsink_delivery::{
+    BoxFuture, Guarantee, Sink, SinkLimits, SinkProfile, Turn, WriteBatch, WriteReport,
+};
+use jetsink_disposition::{Destination, Fault, Refusal};
+use jetsink_message::envelope::Envelope;
+use jetsink_message::record::payload::require_json;
+use jetsink_message::record::{PayloadMode, Record};
+use jetsink_sinks_kit::driver::{self, Call, Grouping, Writer};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 use self::launcher::Launcher;
 use super::launch;
 use super::settings::ExecSettings;
-use crate::delivery::{
-    BoxFuture, Guarantee, Sink, SinkLimits, SinkProfile, Turn, WriteBatch, WriteReport,
-};
-use crate::disposition::{Destination, Fault, Refusal};
-use crate::message::envelope::Envelope;
-use crate::message::record::payload::require_json;
-use crate::message::record::{PayloadMode, Record};
-use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
 
 /// `EX_DATAERR` of sysexits.h: the input was wrong.
 const EXIT_REFUSED: i32 = 65;

@@ -14,9 +14,9 @@ use tokio::net::unix::pipe::Receiver;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use crate::sinks::exec::redaction::Redaction;
-use crate::sinks::exec::settings::Stderr;
-use crate::sinks::exec::stderr::{LineBudget, StderrReader};
+use crate::redaction::Redaction;
+use crate::settings::Stderr;
+use crate::stderr::{LineBudget, StderrReader};
 
 /// How long the end of a line may wait for room in a pipe that a child floods.
 const LINE_END_TIMEOUT: Duration = Duration::from_millis(100);

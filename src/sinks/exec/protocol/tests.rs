@@ -1,7 +1,8 @@
 //! The faults for the responses of a plug-in.
 
+use jetsink_base::reason::ReasonCode;
+
 use super::*;
-use crate::base::reason::ReasonCode;
 
 fn respond(line: &str) -> Result<Response, PluginError> {
     parse_response(line.as_bytes(), 7, 2, &Redaction::of(&[]))

@@ -15,6 +15,8 @@ pub(super) mod unindexed;
 
 use std::sync::Arc;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_sinks_kit::disk::{DirectoryHandle, FileFailure, parallel_map, with_parents};
 use rustix::io::Errno;
 
 use super::compress::ClosedSegment;
@@ -26,8 +28,6 @@ use super::recovery::orphans::move_to_orphans;
 use super::recovery::segment::{RecoveredSegment, UnfinishedSegment};
 use super::recovery::unindexed::Indexes;
 use super::segment::{final_name, open_name};
-use crate::base::clock::Timestamp;
-use crate::sinks::kit::disk::{DirectoryHandle, FileFailure, parallel_map, with_parents};
 
 /// What was found and repaired.
 #[derive(Debug, Default)]

@@ -6,18 +6,18 @@ use std::io::{self, Read as _, Seek as _, SeekFrom};
 use std::ops::Range;
 use std::path::PathBuf;
 
+use jetsink_sinks_kit::disk::{DirectoryHandle, FileFailure, temporary_name};
 use rustix::io::Errno;
 
-use crate::sinks::file::compare::has_same_content;
-use crate::sinks::file::settings::Compression;
-use crate::sinks::kit::disk::{DirectoryHandle, FileFailure, temporary_name};
+use crate::compare::has_same_content;
+use crate::settings::Compression;
 
 const ORPHANS_DIRECTORY: &str = "orphans";
 /// How many files with the same name are kept.
 const MAX_COPIES: u32 = 10_000;
 
 /// Moves a file to `.jetsink/orphans/`, syncs the directory and returns the new path.
-pub(in crate::sinks::file) fn move_to_orphans(
+pub(crate) fn move_to_orphans(
     directory: &DirectoryHandle,
     name: &str,
     state_dir: &DirectoryHandle,
@@ -50,7 +50,7 @@ pub(in crate::sinks::file) fn move_to_orphans(
 
 /// Copies parts of a file to `.jetsink/orphans/`, syncs the copy and returns its path. A second
 /// call changes nothing, since jetsink repeats a start that fails.
-pub(in crate::sinks::file) fn copy_to_orphans(
+pub(crate) fn copy_to_orphans(
     mut file: &File,
     ranges: &[Range<u64>],
     name: &str,

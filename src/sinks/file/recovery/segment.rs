@@ -20,36 +20,37 @@ use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 
-use crate::sinks::file::dedup::index_name;
-use crate::sinks::file::index::{self, Cut};
-use crate::sinks::file::indexed::{LoadedIndex, Offsets, rewrite_in_place};
-use crate::sinks::file::lines::{Lines, copy_without, whole_lines_end};
-use crate::sinks::file::recovery::orphans::copy_to_orphans;
-use crate::sinks::file::segment::{final_name, open_name};
-use crate::sinks::kit::disk::{DirectoryHandle, FileFailure, temporary_name};
+use jetsink_sinks_kit::disk::{DirectoryHandle, FileFailure, temporary_name};
+
+use crate::dedup::index_name;
+use crate::index::{self, Cut};
+use crate::indexed::{LoadedIndex, Offsets, rewrite_in_place};
+use crate::lines::{Lines, copy_without, whole_lines_end};
+use crate::recovery::orphans::copy_to_orphans;
+use crate::segment::{final_name, open_name};
 
 /// A segment to repair.
-pub(in crate::sinks::file) struct UnfinishedSegment<'a> {
-    pub(in crate::sinks::file) state_dir: &'a DirectoryHandle,
+pub(crate) struct UnfinishedSegment<'a> {
+    pub(crate) state_dir: &'a DirectoryHandle,
     /// The directory of the data file.
-    pub(in crate::sinks::file) directory: &'a DirectoryHandle,
+    pub(crate) directory: &'a DirectoryHandle,
     /// The file name without its extension.
-    pub(in crate::sinks::file) stem: &'a str,
+    pub(crate) stem: &'a str,
     /// The segment has its final name. jetsink no longer changes its data, except to repeat a cut.
-    pub(in crate::sinks::file) is_final: bool,
+    pub(crate) is_final: bool,
     /// Where jetsink cut the segment after a failed write. The rest is in another segment.
-    pub(in crate::sinks::file) cut: Option<&'a Cut>,
+    pub(crate) cut: Option<&'a Cut>,
     /// The name of the stream if the segment contains full records; `None` for bare payloads.
-    pub(in crate::sinks::file) full_record_stream: Option<&'a str>,
+    pub(crate) full_record_stream: Option<&'a str>,
 }
 
 /// A repaired segment.
 #[derive(Debug)]
-pub(in crate::sinks::file) struct RecoveredSegment {
+pub(crate) struct RecoveredSegment {
     /// Where the last batch ends, in the data file and in the index.
-    pub(in crate::sinks::file) ends: Offsets,
+    pub(crate) ends: Offsets,
     /// jetsink adds no more records to the segment.
-    pub(in crate::sinks::file) closed: bool,
+    pub(crate) closed: bool,
 }
 
 /// What to do with a segment after its last verified batch.
@@ -64,7 +65,7 @@ struct RepairPlan {
 
 impl UnfinishedSegment<'_> {
     /// Repairs and syncs the segment. `None`: the segment contains nothing.
-    pub(in crate::sinks::file) fn repair(
+    pub(crate) fn repair(
         &self,
         mut indexed: LoadedIndex,
     ) -> Result<Option<RecoveredSegment>, FileFailure> {

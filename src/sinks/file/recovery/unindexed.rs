@@ -5,30 +5,30 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::FileExt as _;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_sinks_kit::disk::{DirectoryHandle, FileFailure};
 use rustix::io::Errno;
 
-use crate::base::clock::Timestamp;
-use crate::sinks::file::dedup::index_name;
-use crate::sinks::file::index::Header;
-use crate::sinks::file::lines::{Lines, whole_lines_end};
-use crate::sinks::file::recovery::Repair;
-use crate::sinks::file::recovery::orphans::move_to_orphans;
-use crate::sinks::file::segment::{give_final_name, stem_of};
-use crate::sinks::kit::disk::{DirectoryHandle, FileFailure};
+use crate::dedup::index_name;
+use crate::index::Header;
+use crate::lines::{Lines, whole_lines_end};
+use crate::recovery::Repair;
+use crate::recovery::orphans::move_to_orphans;
+use crate::segment::{give_final_name, stem_of};
 
 /// The indexes of a directory.
 #[derive(Debug, Default)]
-pub(in crate::sinks::file) struct Indexes {
+pub(crate) struct Indexes {
     /// The header of each usable index, by the stem of its segment.
-    pub(in crate::sinks::file) headers: BTreeMap<String, Header>,
+    pub(crate) headers: BTreeMap<String, Header>,
     /// The stems of the indexes without a complete header, which cannot be used.
-    pub(in crate::sinks::file) headerless: BTreeSet<String>,
+    pub(crate) headerless: BTreeSet<String>,
 }
 
 impl Repair<'_> {
     /// Gives every open segment an index, or moves it to `.jetsink/orphans/`. If an operator
     /// deleted `.jetsink/`, it closes these segments instead.
-    pub(in crate::sinks::file) fn repair_unindexed(
+    pub(crate) fn repair_unindexed(
         &self,
         indexes: &mut Indexes,
         was_state_deleted: bool,

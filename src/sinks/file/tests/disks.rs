@@ -5,9 +5,10 @@
 
 use std::process::Command;
 
+use jetsink_conformance::DEADLINE;
+
 use super::troubles::{is_down, large, tenants};
 use super::*;
-use crate::testing::conformance::DEADLINE;
 
 /// A file system of a fixed size. It is unmounted when dropped.
 struct SmallDisk(TempDir);
@@ -120,7 +121,7 @@ async fn a_disk_that_fills_up_while_compressing_costs_no_record() {
         ..settings(disk.0.path())
     };
     let sink = open(&settings);
-    let mut random = crate::base::backoff::Rng::seeded(1);
+    let mut random = jetsink_base::backoff::Rng::seeded(1);
     let mut noise = |sequences: std::ops::Range<u64>| {
         let mut batch = messages(sequences);
         for envelope in &mut batch {

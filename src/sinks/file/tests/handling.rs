@@ -4,8 +4,9 @@
 use std::io::Write as _;
 use std::os::unix::fs::symlink;
 
+use jetsink_conformance::DEADLINE;
+
 use super::*;
-use crate::testing::conformance::DEADLINE;
 
 fn gzip(bytes: &[u8]) -> Vec<u8> {
     let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::default());

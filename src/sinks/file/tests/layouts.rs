@@ -3,13 +3,13 @@
 use std::os::unix::fs::symlink;
 
 use bytes::Bytes;
+use jetsink_base::reason::ReasonCode;
+use jetsink_conformance::DEADLINE;
+use jetsink_message::envelope::{Body, Headers};
+use jetsink_sinks_kit::disk::DirectoryHandle;
 use sha2::{Digest as _, Sha256};
 
 use super::*;
-use crate::base::reason::ReasonCode;
-use crate::message::envelope::{Body, Headers};
-use crate::sinks::kit::disk::DirectoryHandle;
-use crate::testing::conformance::DEADLINE;
 
 #[tokio::test]
 async fn segments_rotate_and_are_compressed() {
@@ -338,7 +338,7 @@ async fn any_payload_is_one_line_that_parses_alone() {
                 );
                 assert_eq!(facts["sha256"].as_str().unwrap().len(), 64);
                 let mut hex = Vec::new();
-                crate::base::json::write_hex(&Sha256::digest(payload), &mut hex);
+                jetsink_base::json::write_hex(&Sha256::digest(payload), &mut hex);
                 assert_eq!(facts["sha256"].as_str().unwrap().as_bytes(), hex);
                 let text = value["payload"].as_str().unwrap();
                 if facts["payload_encoding"] == "utf-8" {

@@ -1,13 +1,13 @@
 //! The file sink as a whole, on a real file system.
 
 mod chores;
-#[cfg(feature = "testing")]
 mod crashes;
 mod damage;
 #[cfg(feature = "_full-tests")]
 mod disks;
 mod handling;
 mod layouts;
+mod one_file_per_message;
 mod repairs;
 mod troubles;
 
@@ -17,17 +17,18 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use jetsink_base::value::ByteSize;
+use jetsink_conformance::{self as conformance, Rig, write_now};
+use jetsink_delivery::Sink;
+use jetsink_message::envelope::Envelope;
+use jetsink_message::record::{PayloadMode, RecordContent};
+use jetsink_sinks_files::FilesSettings;
+use jetsink_sinks_kit::conformance::{large_message, message, messages};
+use jetsink_sinks_kit::disk::{Layout, Partition};
 use tempfile::TempDir;
 
 use super::settings::Compression;
 use super::*;
-use crate::base::value::ByteSize;
-use crate::delivery::Sink;
-use crate::message::envelope::Envelope;
-use crate::message::record::{PayloadMode, RecordContent};
-use crate::sinks::files::{FilesSettings, FilesSink};
-use crate::sinks::kit::disk::{Layout, Partition};
-use crate::testing::conformance::{self, Rig, large_message, message, messages, write_now};
 
 pub(super) fn settings(directory: &Path) -> FileSettings {
     FileSettings {
@@ -37,7 +38,7 @@ pub(super) fn settings(directory: &Path) -> FileSettings {
 }
 
 pub(super) fn open(settings: &FileSettings) -> FileSink {
-    FileSink::open(settings, &SourceNames::shared("ORDERS", "sink")).unwrap()
+    crate::open_sink(settings, &SourceNames::shared("ORDERS", "sink")).unwrap()
 }
 
 pub(super) fn try_open(
@@ -46,7 +47,7 @@ pub(super) fn try_open(
     consumer: &str,
 ) -> Result<Box<dyn Sink>, OpenError> {
     let source = SourceNames::shared(stream, consumer);
-    Ok(Box::new(FileSink::open(settings, &source)?))
+    Ok(Box::new(crate::open_sink(settings, &source)?))
 }
 
 /// Opens the file sink, or the files sink with the settings that both have.
@@ -64,7 +65,9 @@ pub(super) fn try_open_as(
         partition: settings.partition.clone(),
     };
     let source = SourceNames::shared("ORDERS", "sink");
-    Ok(Box::new(FilesSink::open(&settings, &source)?))
+    Ok(Box::new(jetsink_sinks_files::open_sink(
+        &settings, &source,
+    )?))
 }
 
 pub(super) fn open_as(layout: Layout, settings: &FileSettings) -> Box<dyn Sink> {
@@ -73,7 +76,7 @@ pub(super) fn open_as(layout: Layout, settings: &FileSettings) -> Box<dyn Sink> 
 
 /// Every file with records below the directory, and its text, uncompressed. If jetsink renames a
 /// segment meanwhile, the test reads everything again.
-pub(in crate::sinks) fn contents(directory: &Path) -> BTreeMap<String, String> {
+pub(crate) fn contents(directory: &Path) -> BTreeMap<String, String> {
     loop {
         let names = record_files(directory);
         let found: Option<BTreeMap<_, _>> = names
@@ -133,7 +136,7 @@ fn uncompressed(path: &Path) -> Option<String> {
 
 /// The sequences in full records, file by file in the order of their names. Fails on a line that
 /// does not parse alone.
-pub(in crate::sinks) fn sequences(directory: &Path) -> Vec<u64> {
+pub(crate) fn sequences(directory: &Path) -> Vec<u64> {
     let mut found = Vec::new();
     for (name, text) in contents(directory) {
         assert!(
@@ -265,7 +268,7 @@ async fn a_directory_that_was_only_claimed_is_taken_over() {
 
 /// Opens the directory again after the last sink was dropped.
 pub(super) fn reopen(settings: &FileSettings) -> FileSink {
-    retry(|| FileSink::open(settings, &SourceNames::shared("ORDERS", "sink")))
+    retry(|| crate::open_sink(settings, &SourceNames::shared("ORDERS", "sink")))
 }
 
 pub(super) fn reopen_as(layout: Layout, settings: &FileSettings) -> Box<dyn Sink> {
@@ -273,7 +276,7 @@ pub(super) fn reopen_as(layout: Layout, settings: &FileSettings) -> Box<dyn Sink
 }
 
 /// Opens a directory whose lock is perhaps still held for a moment.
-pub(in crate::sinks) fn retry<S>(open: impl Fn() -> Result<S, OpenError>) -> S {
+pub(crate) fn retry<S>(open: impl Fn() -> Result<S, OpenError>) -> S {
     // Threads of the dropped sink keep the lock until they end.
     let until = tokio::time::Instant::now() + Duration::from_secs(10);
     loop {
@@ -287,7 +290,7 @@ pub(in crate::sinks) fn retry<S>(open: impl Fn() -> Result<S, OpenError>) -> S {
     }
 }
 
-pub(in crate::sinks) async fn write_ok(sink: &dyn Sink, envelopes: Vec<Envelope>) {
+pub(crate) async fn write_ok(sink: &dyn Sink, envelopes: Vec<Envelope>) {
     assert_eq!(write_now(sink, envelopes).await, []);
 }
 

@@ -7,19 +7,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use jetsink_base::clock::Timestamp;
+use jetsink_base::json;
+use jetsink_base::subject::SubjectPattern;
+use jetsink_conformance::{self as conformance, Rig, write_now};
+use jetsink_delivery::{self as delivery, BatchOrder, Received, Sink as _, Turn};
+use jetsink_message::envelope::{Envelope, Incarnation, SourceNames};
+use jetsink_message::record::{PayloadMode, RecordContent};
+use jetsink_sinks_files::*;
+use jetsink_sinks_kit::conformance::{large_message, message, messages};
+use jetsink_sinks_kit::disk::Partition;
+use jetsink_stages::policy::{Policy, PolicyRule, PolicySettings};
+use jetsink_stages::{Gate, GateSettings, SizeLimits};
 use tempfile::TempDir;
 
-use super::*;
-use crate::base::json;
-use crate::base::subject::SubjectPattern;
-use crate::delivery::{self, BatchOrder, Received, Sink as _, Turn};
-use crate::message::envelope::{Envelope, Incarnation};
-use crate::message::record::{PayloadMode, RecordContent};
-use crate::sinks::file::tests::{contents, retry, sequences, write_ok};
-use crate::sinks::kit::disk::Partition;
-use crate::stages::policy::{Policy, PolicyRule, PolicySettings};
-use crate::stages::{Gate, GateSettings, SizeLimits};
-use crate::testing::conformance::{self, Rig, large_message, message, messages, write_now};
+use super::{contents, retry, sequences, write_ok};
 
 fn settings(directory: &Path) -> FilesSettings {
     FilesSettings {
@@ -29,7 +31,7 @@ fn settings(directory: &Path) -> FilesSettings {
 }
 
 fn open(settings: &FilesSettings) -> FilesSink {
-    retry(|| FilesSink::open(settings, &SourceNames::shared("ORDERS", "sink")))
+    retry(|| jetsink_sinks_files::open_sink(settings, &SourceNames::shared("ORDERS", "sink")))
 }
 
 #[tokio::test]
@@ -298,7 +300,7 @@ async fn size_limit_policy_partition_and_encoder_share_one_parse() {
 
     let before = json::validations();
     let received = Received::new(envelope, Bytes::from_static(b"reply"), Incarnation(1));
-    let batch = vec![received.screen(&gate).admitted().unwrap()];
+    let batch = vec![jetsink_doubles::builders::admitted(received.screen(&gate)).unwrap()];
     let timeout = Duration::from_secs(30);
     let outcome = delivery::write(batch, &sink, Turn::now(), timeout, BatchOrder::Kept).await;
 

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use crate::diagnostics::Detail;
-use crate::disposition::Fault;
-use crate::sinks::iceberg::storage::StorageError;
+use jetsink_diagnostics::Detail;
+use jetsink_disposition::Fault;
+
+use crate::storage::StorageError;
 
 /// The class of a failure, with its cause and remedy. No text contains a secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(in crate::sinks::iceberg) enum CatalogError {
+pub(crate) enum CatalogError {
     /// Another writer was faster.
     #[error("{0}")]
     Conflict(String),
@@ -31,7 +32,7 @@ pub(in crate::sinks::iceberg) enum CatalogError {
 
 impl CatalogError {
     /// No message is to blame for the catalog, so the sink is either busy or down.
-    pub(in crate::sinks::iceberg) fn into_fault(self) -> Fault {
+    pub(crate) fn into_fault(self) -> Fault {
         match self {
             Self::Conflict(detail) => Fault::throttled(detail),
             Self::Throttled {

@@ -11,12 +11,12 @@ use std::sync::Arc;
 
 use iceberg::spec::{Schema, TableMetadata, UnboundPartitionSpec};
 use iceberg::{TableRequirement, TableUpdate};
+use jetsink_delivery::BoxFuture;
 
 pub(super) use self::error::CatalogError;
 pub(super) use self::settings::CatalogSettings;
 pub(super) use self::table_name::TableName;
 use super::storage::Storage;
-use crate::delivery::BoxFuture;
 
 /// One table in a catalog. Every call has a deadline.
 pub(super) trait Catalog: Send + Sync {

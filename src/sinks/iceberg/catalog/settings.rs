@@ -4,6 +4,11 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use jetsink_base::secret_setting;
+use jetsink_base::value::{Checks, Url};
+use jetsink_sinks_kit::tls::TlsFiles;
+use jetsink_sinks_web::oauth::OAuth2Settings;
+use jetsink_sinks_web::transport as web;
 use reqwest::header::{AUTHORIZATION, HeaderName, HeaderValue};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -11,12 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::rest::RestCatalog;
 use super::sqlite::{SqliteCatalog, VersionHint};
 use super::{Catalog, CatalogError, TableName};
-use crate::base::value::secret::secret_setting;
-use crate::base::value::{Checks, Url};
-use crate::sinks::iceberg::storage::{Buckets, Location, Storage, StorageSettings, Vendor};
-use crate::sinks::kit::oauth::OAuth2Settings;
-use crate::sinks::kit::tls::TlsFiles;
-use crate::sinks::kit::web;
+use crate::storage::{Buckets, Location, Storage, StorageSettings, Vendor};
 
 const SQLITE_SCHEME: &str = "sqlite:";
 const CATALOG_REMEDY: &str = "write it like \"https://catalog.example.com/api/catalog\", or \
@@ -25,11 +25,11 @@ const CATALOG_REMEDY: &str = "write it like \"https://catalog.example.com/api/ca
 /// Put this into the settings of the sink with `#[serde(flatten)]`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
-pub(in crate::sinks::iceberg) struct CatalogSettings {
+pub(crate) struct CatalogSettings {
     /// The URL of a REST catalog without `/v1`, or `sqlite:` and the path of a file that jetsink
     /// uses as the catalog. Required. Example: `"sqlite:/var/lib/jetsink/lake/catalog.db"`.
     #[serde(skip_serializing_if = "Url::is_not_set")]
-    pub(in crate::sinks::iceberg) catalog: Url,
+    pub(crate) catalog: Url,
     /// For a REST catalog, the name of the warehouse. For a SQLite catalog, the directory or bucket in
     /// which new tables are created, by default the directory of the catalog file. Example: `"lake"`.
     pub(super) warehouse: Option<String>,
@@ -79,7 +79,7 @@ pub(super) struct AwsSettings {
 impl CatalogSettings {
     /// A SQLite catalog in this directory.
     #[cfg(test)]
-    pub(in crate::sinks::iceberg) fn in_directory(directory: &Path, table: &str) -> Self {
+    pub(crate) fn in_directory(directory: &Path, table: &str) -> Self {
         Self {
             catalog: format!("{SQLITE_SCHEME}{}/catalog.db", directory.display()).into(),
             table: table.to_owned(),
@@ -88,27 +88,27 @@ impl CatalogSettings {
     }
 
     /// The name with its namespace.
-    pub(in crate::sinks::iceberg) fn table_name(&self) -> String {
+    pub(crate) fn table_name(&self) -> String {
         TableName::parse(&self.table).map_or_else(|| self.table.clone(), |name| name.to_string())
     }
 
     /// `None` for a REST catalog.
-    pub(in crate::sinks::iceberg) fn file(&self) -> Option<&Path> {
+    pub(crate) fn file(&self) -> Option<&Path> {
         sqlite_file(&self.catalog)
     }
 
-    pub(in crate::sinks::iceberg) fn destination(&self) -> String {
+    pub(crate) fn destination(&self) -> String {
         let catalog = &self.catalog;
         format!("into the Iceberg table {} of {catalog}", self.table_name())
     }
 
     /// The catalog for a sink. This sends no request and creates nothing.
-    pub(in crate::sinks::iceberg) fn open(&self) -> Result<Arc<dyn Catalog>, CatalogError> {
+    pub(crate) fn open(&self) -> Result<Arc<dyn Catalog>, CatalogError> {
         self.open_with(VersionHint::Maintain)
     }
 
     /// As [`open`](Self::open), but loading the table never writes a file.
-    pub(in crate::sinks::iceberg) fn open_to_read(&self) -> Result<Arc<dyn Catalog>, CatalogError> {
+    pub(crate) fn open_to_read(&self) -> Result<Arc<dyn Catalog>, CatalogError> {
         self.open_with(VersionHint::Ignore)
     }
 
@@ -140,7 +140,7 @@ impl CatalogSettings {
     }
 
     /// Where a SQLite catalog creates the table. `None` for a REST catalog.
-    pub(in crate::sinks::iceberg) fn new_table_location(&self) -> Option<String> {
+    pub(crate) fn new_table_location(&self) -> Option<String> {
         let file = sqlite_file(&self.catalog)?;
         if let Some(location) = &self.location {
             return Some(location.trim_end_matches('/').to_owned());
@@ -154,7 +154,7 @@ impl CatalogSettings {
         Some(format!("{}/{directory}", warehouse.trim_end_matches('/')))
     }
 
-    pub(in crate::sinks::iceberg) fn check(&mut self, checks: &mut Checks<'_>) {
+    pub(crate) fn check(&mut self, checks: &mut Checks<'_>) {
         self.check_table(checks);
         if self.catalog.is_not_set() {
             checks.missing("catalog", CATALOG_REMEDY);

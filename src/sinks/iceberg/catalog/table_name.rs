@@ -7,7 +7,7 @@ const DEFAULT_NAMESPACE: &str = "default";
 
 /// A name such as `shop.orders`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::sinks::iceberg) struct TableName {
+pub(crate) struct TableName {
     /// One or more levels.
     pub(super) namespace: Vec<String>,
     pub(super) name: String,
@@ -16,7 +16,7 @@ pub(in crate::sinks::iceberg) struct TableName {
 impl TableName {
     /// `None` if a part is empty or cannot be the name of a directory, which it becomes in most
     /// catalogs.
-    pub(in crate::sinks::iceberg) fn parse(text: &str) -> Option<Self> {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
         let is_allowed = |sign: char| sign.is_alphanumeric() || "_-".contains(sign);
         let is_part = |part: &str| !part.is_empty() && part.chars().all(is_allowed);
         if !text.split('.').all(is_part) {

@@ -7,6 +7,13 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use jetsink_base::value::Url;
+use jetsink_diagnostics::Detail;
+use jetsink_sinks_kit::tls::TlsFiles;
+use jetsink_sinks_web::bucket::{
+    Checksums, Connector, S3Encryption, S3Options, demands_checksum, fault, has_status, is_denied,
+};
+use jetsink_sinks_web::cloud_variables::{self, InvalidVariable};
 use object_store::aws::AwsCredential;
 use object_store::azure::{AzureCredential, MicrosoftAzureBuilder, split_sas};
 use object_store::gcp::{GcpCredential, GoogleCloudStorageBuilder};
@@ -19,16 +26,9 @@ use super::grant::{Grant, Vendor};
 use super::location::Bucket;
 use super::policy::Policy;
 use super::settings::StorageSettings;
-use crate::base::value::Url;
-use crate::diagnostics::Detail;
-use crate::sinks::kit::bucket::{
-    Checksums, Connector, S3Encryption, S3Options, demands_checksum, fault, has_status, is_denied,
-};
-use crate::sinks::kit::cloud_variables::{self, InvalidVariable};
-use crate::sinks::kit::tls::TlsFiles;
 
 /// Opens clients as they are needed, and replaces them when their credentials change.
-pub(in crate::sinks::iceberg) struct Buckets {
+pub(crate) struct Buckets {
     settings: StorageSettings,
     tls: TlsFiles,
     proxy: Option<Url>,
@@ -50,7 +50,7 @@ struct State {
 }
 
 impl Buckets {
-    pub(in crate::sinks::iceberg) fn new(
+    pub(crate) fn new(
         settings: &StorageSettings,
         tls: &TlsFiles,
         proxy: Option<&Url>,

@@ -2,31 +2,30 @@
 
 use std::collections::BTreeMap;
 
+use jetsink_delivery::BoxFuture;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::delivery::BoxFuture;
-
 /// Properties with Iceberg's names, such as `s3.endpoint`. They can be secrets. The values should
 /// be strings, but some catalogs send numbers.
-pub(in crate::sinks::iceberg) type Properties = BTreeMap<String, Value>;
+pub(crate) type Properties = BTreeMap<String, Value>;
 
 /// A catalog that gives out credentials for the storage.
-pub(in crate::sinks::iceberg) trait Vendor: Send + Sync {
+pub(crate) trait Vendor: Send + Sync {
     /// Asks for new credentials. `None`: the catalog does not give any now.
     fn renew(&self) -> BoxFuture<'_, Option<Grant>>;
 }
 
 #[derive(Default, PartialEq, Eq)]
-pub(in crate::sinks::iceberg) struct Grant {
+pub(crate) struct Grant {
     /// The properties for all locations.
-    pub(in crate::sinks::iceberg) general: Properties,
-    pub(in crate::sinks::iceberg) scoped: Vec<ScopedProperties>,
+    pub(crate) general: Properties,
+    pub(crate) scoped: Vec<ScopedProperties>,
 }
 
 /// The properties for the locations that begin with `prefix`.
 #[derive(Deserialize, PartialEq, Eq)]
-pub(in crate::sinks::iceberg) struct ScopedProperties {
+pub(crate) struct ScopedProperties {
     prefix: String,
     config: Properties,
 }

@@ -7,11 +7,10 @@ use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
 
 use bytes::Bytes;
+use jetsink_sinks_kit::disk::{DirectoryHandle, FileFailure, temporary_name};
 use rustix::fs::Access;
 use rustix::io::Errno;
 use uuid::Uuid;
-
-use crate::sinks::kit::disk::{DirectoryHandle, FileFailure, temporary_name};
 
 pub(super) fn get(path: &Path) -> Result<Bytes, FileFailure> {
     let content = fs::read(path).map_err(|cause| FileFailure::new("read", path, cause))?;

@@ -8,13 +8,13 @@ use super::StorageError;
 
 /// Where a file or a directory is.
 #[derive(Debug, PartialEq, Eq)]
-pub(in crate::sinks::iceberg) enum Location {
+pub(crate) enum Location {
     Local(PathBuf),
     Object(Bucket, Path),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(in crate::sinks::iceberg) enum Bucket {
+pub(crate) enum Bucket {
     S3(String),
     Google(String),
     Azure {
@@ -25,7 +25,7 @@ pub(in crate::sinks::iceberg) enum Bucket {
 }
 
 impl Location {
-    pub(in crate::sinks::iceberg) fn parse(text: &str) -> Result<Self, StorageError> {
+    pub(crate) fn parse(text: &str) -> Result<Self, StorageError> {
         let location = Self::local(text).or_else(|| Self::object(text));
         location.ok_or_else(|| {
             StorageError::down(format!(

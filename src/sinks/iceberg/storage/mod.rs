@@ -14,6 +14,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
+use jetsink_diagnostics::Detail;
+use jetsink_disposition::Fault;
+use jetsink_sinks_kit::disk::FileFailure;
 use object_store::path::Path;
 use object_store::{ObjectStore, ObjectStoreExt as _};
 use tokio::time::timeout;
@@ -22,9 +25,6 @@ pub(super) use self::buckets::Buckets;
 pub(super) use self::grant::{Grant, Properties, ScopedProperties, Vendor};
 pub(super) use self::location::Location;
 pub(super) use self::settings::StorageSettings;
-use crate::diagnostics::Detail;
-use crate::disposition::Fault;
-use crate::sinks::kit::disk::FileFailure;
 
 /// The deadline of one call. It must allow the upload of the largest batch.
 const CALL_TIMEOUT: Duration = Duration::from_secs(300);
@@ -268,8 +268,9 @@ async fn on_blocking_pool<T: Send + 'static>(
 
 #[cfg(test)]
 mod tests {
+    use jetsink_sinks_kit::tls::TlsFiles;
+
     use super::*;
-    use crate::sinks::kit::tls::TlsFiles;
 
     #[tokio::test]
     async fn a_local_file_is_written_whole_and_read_exactly() {

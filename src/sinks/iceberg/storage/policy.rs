@@ -1,7 +1,8 @@
 //! What a catalog demands of those who write a table's files. Pure.
 
+use jetsink_sinks_web::bucket::S3Encryption;
+
 use super::grant::Grant;
-use crate::sinks::kit::bucket::S3Encryption;
 
 /// The beginnings of the properties for writers that jetsink does not apply.
 const IGNORED: [&str; 4] = [

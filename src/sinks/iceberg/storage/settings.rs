@@ -1,16 +1,15 @@
 //! `[sink.iceberg.storage]`.
 
+use jetsink_base::value::{Checks, Url};
+use jetsink_sinks_web::bucket::{AccessKey, AccessKeyId, SecretAccessKey};
+use jetsink_sinks_web::{cloud_variables, transport as web};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use crate::base::value::{Checks, Url};
-use crate::sinks::kit::bucket::{AccessKey, AccessKeyId, SecretAccessKey};
-use crate::sinks::kit::{cloud_variables, web};
 
 /// How jetsink reaches the bucket of the table. These settings override what the catalog says.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
-pub(in crate::sinks::iceberg) struct StorageSettings {
+pub(crate) struct StorageSettings {
     /// The address of an S3-compatible store. Example: `"https://s3.example.com:9000"`.
     pub(super) endpoint: Option<Url>,
     /// The region of an S3 bucket. Not set: the region that the catalog names, or `AWS_REGION`.
@@ -50,11 +49,11 @@ impl StorageSettings {
         }
     }
 
-    pub(in crate::sinks::iceberg) fn uses_vended_credentials(&self) -> bool {
+    pub(crate) fn uses_vended_credentials(&self) -> bool {
         self.vended_credentials && !self.access_key().has_id()
     }
 
-    pub(in crate::sinks::iceberg) fn check(&self, checks: &mut Checks<'_>) {
+    pub(crate) fn check(&self, checks: &mut Checks<'_>) {
         if let Some(endpoint) = &self.endpoint {
             web::check_url(
                 "storage.endpoint",

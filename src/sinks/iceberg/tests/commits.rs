@@ -5,14 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use iceberg::TableUpdate;
+use jetsink_conformance::write_now;
+use jetsink_delivery::Sink as _;
+use jetsink_disposition::Fault;
+use jetsink_message::envelope::{Envelope, SourceNames};
+use jetsink_sinks_kit::conformance::messages;
 
 use super::faulty::Mishap;
 use super::lake::{Lake, main_at, path};
-use crate::delivery::Sink as _;
-use crate::disposition::Fault;
-use crate::message::envelope::{Envelope, SourceNames};
-use crate::sinks::iceberg::catalog::CatalogError;
-use crate::testing::conformance::{messages, write_now};
+use crate::catalog::CatalogError;
 
 const UNPARTITIONED: &str = "partition = []";
 

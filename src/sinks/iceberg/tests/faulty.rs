@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use iceberg::spec::TableMetadata;
 use iceberg::{TableRequirement, TableUpdate};
+use jetsink_delivery::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use crate::delivery::BoxFuture;
-use crate::sinks::iceberg::catalog::{Catalog, CatalogError, NewTable};
-use crate::sinks::iceberg::storage::Storage;
+use crate::catalog::{Catalog, CatalogError, NewTable};
+use crate::storage::Storage;
 
 /// What happens to one commit.
 pub(super) enum Mishap {

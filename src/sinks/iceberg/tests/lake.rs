@@ -15,6 +15,10 @@ use iceberg::spec::{
     Manifest, ManifestFile, ManifestList, ManifestWriterBuilder, Operation, Snapshot,
     SnapshotReference, SnapshotRetention, Summary, TableMetadata,
 };
+use jetsink_conformance::write_now;
+use jetsink_delivery::{Sink as _, SinkNotice};
+use jetsink_disposition::Fault;
+use jetsink_sinks_kit::conformance::{message, messages};
 use parquet::basic::Compression;
 use parquet::column::reader::ColumnReader;
 use parquet::data_type::{ByteArray, ByteArrayType, Int64Type};
@@ -26,12 +30,9 @@ use tempfile::TempDir;
 use uuid::Uuid;
 
 use super::faulty::FaultyCatalog;
-use crate::delivery::{Sink as _, SinkNotice};
-use crate::disposition::Fault;
-use crate::sinks::iceberg::catalog::{Catalog, CatalogSettings};
-use crate::sinks::iceberg::error::TableError;
-use crate::sinks::iceberg::{IcebergSettings, IcebergSink, manifests};
-use crate::testing::conformance::{message, messages, write_now};
+use crate::catalog::{Catalog, CatalogSettings};
+use crate::error::TableError;
+use crate::{IcebergSettings, IcebergSink, manifests};
 
 pub(super) struct Lake {
     directory: TempDir,

@@ -10,9 +10,11 @@ mod upkeep;
 
 use std::sync::Arc;
 
+use jetsink_conformance::{self as conformance, Rig};
+use jetsink_message::envelope::Envelope;
+use jetsink_sinks_kit::conformance::{large_message, message};
+
 use self::lake::Lake;
-use crate::message::envelope::Envelope;
-use crate::testing::conformance::{self, Rig, large_message, message};
 
 #[tokio::test]
 async fn it_conforms() {

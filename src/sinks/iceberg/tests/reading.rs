@@ -3,13 +3,14 @@
 use std::fs;
 use std::ops::RangeInclusive;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_delivery::Sink as _;
+use jetsink_message::envelope::SourceNames;
+use jetsink_sinks_contract::abilities::Auditable as _;
+use jetsink_sinks_contract::{ReadBackError, ReadScope, RecordVisitor, StoredRecord};
+use jetsink_sinks_kit::conformance::message;
+
 use super::lake::{Lake, path};
-use crate::base::clock::Timestamp;
-use crate::delivery::Sink as _;
-use crate::message::envelope::SourceNames;
-use crate::sinks::abilities::Auditable as _;
-use crate::sinks::{ReadBackError, ReadScope, RecordVisitor, StoredRecord};
-use crate::testing::conformance::message;
 
 #[derive(Default)]
 struct Found(Vec<u64>);

@@ -9,14 +9,15 @@ use iceberg::spec::{
     Datum, FormatVersion, Literal, NestedField, PrimitiveType, Schema, StructType, Type,
     UnboundPartitionSpec,
 };
+use jetsink_base::value::Checks;
+use jetsink_conformance::write_now;
+use jetsink_disposition::Fault;
+use jetsink_message::envelope::{Envelope, SourceNames};
+use jetsink_sinks_contract::SinkSettings as _;
+use jetsink_sinks_kit::conformance::message;
 
 use super::lake::{Lake, path, sequences_in};
-use crate::base::value::Checks;
-use crate::disposition::Fault;
-use crate::message::envelope::{Envelope, SourceNames};
-use crate::sinks::SinkSettings as _;
-use crate::sinks::iceberg::catalog::NewTable;
-use crate::testing::conformance::{message, write_now};
+use crate::catalog::NewTable;
 
 const TYPED_NUMBER: &str = "columns.n = { from = 'payload.n', type = 'integer' }";
 

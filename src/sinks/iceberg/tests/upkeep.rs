@@ -11,8 +11,8 @@ use tokio::time::Instant;
 
 use super::faulty::Mishap;
 use super::lake::{Daemon, Lake, branch, manifests_of, path, read_manifest, reference};
-use crate::sinks::iceberg::catalog::CatalogError;
-use crate::sinks::iceberg::expiry::{self, CREATED_BY_PROPERTY};
+use crate::catalog::CatalogError;
+use crate::expiry::{self, CREATED_BY_PROPERTY};
 
 const MAX_AGE: &str = "history.expire.max-snapshot-age-ms";
 const MIN_SNAPSHOTS: &str = "history.expire.min-snapshots-to-keep";

@@ -6,10 +6,9 @@
 
 use std::ops::RangeInclusive;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_message::envelope::Identity;
 use prost_reflect::prost::encoding::{decode_varint, encode_varint};
-
-use crate::base::clock::Timestamp;
-use crate::message::envelope::Identity;
 
 const VERSION: u8 = 1;
 const START: Identity = Identity {
@@ -18,7 +17,7 @@ const START: Identity = Identity {
 };
 
 /// A list of at least one message. It stays encoded, at about four bytes for each.
-pub(in crate::sinks::kafka) struct Entry {
+pub(crate) struct Entry {
     pub(super) lowest: u64,
     pub(super) highest: u64,
     bytes: Box<[u8]>,
@@ -26,7 +25,7 @@ pub(in crate::sinks::kafka) struct Entry {
 
 impl Entry {
     /// `sorted`: in ascending order. `None` if there are none.
-    pub(in crate::sinks::kafka) fn listing(sorted: impl Iterator<Item = Identity>) -> Option<Self> {
+    pub(crate) fn listing(sorted: impl Iterator<Item = Identity>) -> Option<Self> {
         let mut sorted = sorted.peekable();
         let lowest = sorted.peek()?.sequence;
         let (mut bytes, mut previous) = (vec![VERSION], START);
@@ -61,11 +60,11 @@ impl Entry {
         })
     }
 
-    pub(in crate::sinks::kafka) fn bytes(&self) -> &[u8] {
+    pub(crate) fn bytes(&self) -> &[u8] {
         &self.bytes
     }
 
-    pub(in crate::sinks::kafka) const fn sequences(&self) -> RangeInclusive<u64> {
+    pub(crate) const fn sequences(&self) -> RangeInclusive<u64> {
         self.lowest..=self.highest
     }
 

@@ -9,14 +9,13 @@ mod topic;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_base::value::ByteSize;
+use jetsink_message::envelope::Identity;
 use tracing::warn;
 
 pub(super) use entry::Entry;
 pub(super) use topic::{JournalTopic, Names};
-
-use crate::base::clock::Timestamp;
-use crate::base::value::ByteSize;
-use crate::message::envelope::Identity;
 
 /// What an entry takes on the topic besides its value: batch header, key and commit marker.
 const ENTRY_OVERHEAD: u64 = 200;

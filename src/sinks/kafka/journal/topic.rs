@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use jetsink_base::value::ByteSize;
+use jetsink_message::envelope::SourceNames;
 use rdkafka::admin::{AdminClient, AdminOptions, NewTopic, TopicReplication};
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
 use rdkafka::error::{KafkaError, RDKafkaErrorCode as Code};
@@ -12,14 +14,12 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use super::{Entry, Journal};
-use crate::base::value::ByteSize;
-use crate::message::envelope::SourceNames;
-use crate::sinks::kafka::clients::{Clients, REQUEST_TIMEOUT, Role};
-use crate::sinks::kafka::context::Context;
-use crate::sinks::kafka::error::{Cause, KafkaSinkError, is_missing_topic};
-use crate::sinks::kafka::producer::Producer;
-use crate::sinks::kafka::settings::KafkaSettings;
-use crate::sinks::kafka::topic::is_allowed;
+use crate::clients::{Clients, REQUEST_TIMEOUT, Role};
+use crate::context::Context;
+use crate::error::{Cause, KafkaSinkError, is_missing_topic};
+use crate::producer::Producer;
+use crate::settings::KafkaSettings;
+use crate::topic::is_allowed;
 
 const SUFFIX: &str = ".journal";
 /// Stream and durable get this much each of a topic name's 249 characters.
@@ -34,13 +34,13 @@ const READ_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The names that belong to one durable. A release that changed them would lose the journal.
-pub(in crate::sinks::kafka) struct Names {
-    pub(in crate::sinks::kafka) transactional_id: String,
-    pub(in crate::sinks::kafka) topic: String,
+pub(crate) struct Names {
+    pub(crate) transactional_id: String,
+    pub(crate) topic: String,
 }
 
 impl Names {
-    pub(in crate::sinks::kafka) fn new(prefix: &str, source: &SourceNames) -> Self {
+    pub(crate) fn new(prefix: &str, source: &SourceNames) -> Self {
         let (stream, durable) = (name_part(&source.stream), name_part(&source.consumer));
         let transactional_id = format!("{prefix}.{stream}.{durable}");
         Self {
@@ -50,7 +50,7 @@ impl Names {
     }
 
     /// Whether this can be the journal of any durable.
-    pub(in crate::sinks::kafka) fn is_topic(prefix: &str, name: &str) -> bool {
+    pub(crate) fn is_topic(prefix: &str, name: &str) -> bool {
         let rest = name.strip_prefix(prefix);
         rest.is_some_and(|rest| rest.starts_with('.') && rest.ends_with(SUFFIX))
     }
@@ -69,15 +69,15 @@ fn name_part(name: &str) -> String {
 }
 
 /// The topic of one durable's journal. Only its partition 0 is used.
-pub(in crate::sinks::kafka) struct JournalTopic {
-    pub(in crate::sinks::kafka) names: Names,
+pub(crate) struct JournalTopic {
+    pub(crate) names: Names,
     /// The key of the entries is `sink.kafka.topic`: what was stored elsewhere does not count.
     key: String,
     size: ByteSize,
 }
 
 impl JournalTopic {
-    pub(in crate::sinks::kafka) fn new(settings: &KafkaSettings, source: &SourceNames) -> Self {
+    pub(crate) fn new(settings: &KafkaSettings, source: &SourceNames) -> Self {
         Self {
             names: Names::new(&settings.transactional_prefix, source),
             key: settings.topic.to_string(),
@@ -85,17 +85,17 @@ impl JournalTopic {
         }
     }
 
-    pub(in crate::sinks::kafka) const fn key(&self) -> &[u8] {
+    pub(crate) const fn key(&self) -> &[u8] {
         self.key.as_bytes()
     }
 
     /// Twice the journal's size, since aborted entries take room too.
-    pub(in crate::sinks::kafka) const fn retention_bytes(&self) -> u64 {
+    pub(crate) const fn retention_bytes(&self) -> u64 {
         self.size.0.saturating_mul(2)
     }
 
     /// The error, if this code of an entry's delivery report is about the journal.
-    pub(in crate::sinks::kafka) fn refusal(&self, code: Code) -> Option<KafkaSinkError> {
+    pub(crate) fn refusal(&self, code: Code) -> Option<KafkaSinkError> {
         let is_about_journal = matches!(Cause::of(code), Cause::Topic | Cause::Record);
         is_about_journal.then(|| self.failed("write", code.to_string()))
     }
@@ -120,7 +120,7 @@ impl JournalTopic {
         }
     }
 
-    pub(in crate::sinks::kafka) fn create_if_missing(
+    pub(crate) fn create_if_missing(
         &self,
         clients: &Clients,
         producer: &Producer,
@@ -183,7 +183,7 @@ impl JournalTopic {
     }
 
     /// Reads what is committed now, beside a producer that may be writing.
-    pub(in crate::sinks::kafka) fn read_committed(
+    pub(crate) fn read_committed(
         &self,
         clients: &Clients,
         journal: &mut Journal,
@@ -196,7 +196,7 @@ impl JournalTopic {
     }
 
     /// Reads everything. `producer` must have fenced all others.
-    pub(in crate::sinks::kafka) fn read_to_end(
+    pub(crate) fn read_to_end(
         &self,
         clients: &Clients,
         producer: &Producer,

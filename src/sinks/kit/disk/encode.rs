@@ -4,47 +4,45 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use jetsink_disposition::{Destination, Refusal};
+use jetsink_message::envelope::Identity;
+use jetsink_message::record::{BYTES_PER_RECORD, Record, RecordEncoder};
+
 use super::{Layout, OutputDirectory};
-use crate::disposition::{Destination, Refusal};
-use crate::message::envelope::Identity;
-use crate::message::record::{BYTES_PER_RECORD, Record, RecordEncoder};
 
 /// The records of one partition.
 #[derive(Debug)]
-pub(in crate::sinks) struct EncodedPartition {
+pub struct EncodedPartition {
     /// The path of its directory below the base directory; empty for the base directory itself.
-    pub(in crate::sinks) partition: Arc<str>,
+    pub partition: Arc<str>,
     /// The encoded records, shared with the threads that write them.
-    pub(in crate::sinks) data: Arc<Vec<u8>>,
-    pub(in crate::sinks) lines: Vec<EncodedRecord>,
+    pub data: Arc<Vec<u8>>,
+    pub lines: Vec<EncodedRecord>,
 }
 
 /// One record in the data of an [`EncodedPartition`]. It begins where the previous record ends.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::sinks) struct EncodedRecord {
+pub struct EncodedRecord {
     /// The index of the record in the batch.
-    pub(in crate::sinks) record: usize,
-    pub(in crate::sinks) identity: Identity,
+    pub record: usize,
+    pub identity: Identity,
     /// The offset in the data at which the record ends.
-    pub(in crate::sinks) end: usize,
+    pub end: usize,
 }
 
 /// A batch ready to be written.
 #[derive(Debug, Default)]
-pub(in crate::sinks) struct EncodedBatch {
+pub struct EncodedBatch {
     /// The records, grouped into one *part* for each partition.
-    pub(in crate::sinks) parts: Vec<EncodedPartition>,
+    pub parts: Vec<EncodedPartition>,
     /// Messages that are in the batch more than once: the index of each further copy, and of the
     /// first copy. Both get the same result.
-    pub(in crate::sinks) copies: Vec<(usize, usize)>,
+    pub(crate) copies: Vec<(usize, usize)>,
 }
 
 impl EncodedPartition {
     /// Removes the records that are stored already. Returns their indexes in the batch.
-    pub(in crate::sinks) fn remove_committed(
-        &mut self,
-        is_committed: impl Fn(Identity) -> bool,
-    ) -> Vec<usize> {
+    pub fn remove_committed(&mut self, is_committed: impl Fn(Identity) -> bool) -> Vec<usize> {
         if !self.lines.iter().any(|line| is_committed(line.identity)) {
             return Vec::new();
         }
@@ -70,7 +68,7 @@ impl EncodedPartition {
 
 /// Builds an [`EncodedBatch`] record by record.
 #[derive(Debug)]
-pub(in crate::sinks) struct BatchEncoder<'a> {
+pub struct BatchEncoder<'a> {
     directory: &'a OutputDirectory,
     encoder: RecordEncoder,
     batch: EncodedBatch,
@@ -90,7 +88,7 @@ pub(in crate::sinks) struct BatchEncoder<'a> {
 impl<'a> BatchEncoder<'a> {
     /// Creates an empty encoder. `messages` are the records that will be added; they only determine
     /// the size of the buffer, and whether duplicates are possible.
-    pub(in crate::sinks) fn new(directory: &'a OutputDirectory, messages: &[&Record]) -> Self {
+    pub(crate) fn new(directory: &'a OutputDirectory, messages: &[&Record]) -> Self {
         let is_ascending =
             messages.is_sorted_by(|previous, next| previous.stream_sequence < next.stream_sequence);
         let sizes = messages

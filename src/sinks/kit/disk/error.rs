@@ -4,32 +4,28 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use jetsink_base::reason::ReasonCode;
+use jetsink_diagnostics::{Detail, KnownCause};
+use jetsink_disposition::{Fault, Refusal};
+use jetsink_sinks_contract::OpenError;
 use rustix::io::Errno;
 
 use super::Partition;
-use crate::base::reason::ReasonCode;
-use crate::diagnostics::{Detail, KnownCause};
-use crate::disposition::{Fault, Refusal};
-use crate::sinks::OpenError;
 
 /// A failed system call.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {operation} {}: {cause}{}", path.display(), self.errno().map_or("", remedy))]
-pub(in crate::sinks) struct FileFailure {
+pub struct FileFailure {
     /// What was tried, as a verb.
-    pub(in crate::sinks) operation: &'static str,
+    pub(crate) operation: &'static str,
     /// The file or directory.
-    pub(in crate::sinks) path: PathBuf,
+    pub path: PathBuf,
     /// The error of the system call.
-    pub(in crate::sinks) cause: io::Error,
+    pub cause: io::Error,
 }
 
 impl FileFailure {
-    pub(in crate::sinks) fn new(
-        operation: &'static str,
-        path: &Path,
-        cause: impl Into<io::Error>,
-    ) -> Self {
+    pub fn new(operation: &'static str, path: &Path, cause: impl Into<io::Error>) -> Self {
         Self {
             operation,
             path: path.into(),
@@ -38,7 +34,7 @@ impl FileFailure {
     }
 
     /// A file that somebody moved, removed or truncated while jetsink wrote to it.
-    pub(in crate::sinks) fn moved(path: &Path) -> Self {
+    pub fn moved(path: &Path) -> Self {
         let cause = io::Error::new(
             io::ErrorKind::NotFound,
             "somebody moved, removed or cut the file meanwhile",
@@ -47,23 +43,23 @@ impl FileFailure {
     }
 
     /// Whether [`Self::moved`] has made this failure.
-    pub(in crate::sinks) fn is_moved(&self) -> bool {
+    pub fn is_moved(&self) -> bool {
         self.errno().is_none() && self.cause.kind() == io::ErrorKind::NotFound
     }
 
-    pub(in crate::sinks) fn errno(&self) -> Option<Errno> {
+    pub fn errno(&self) -> Option<Errno> {
         Errno::from_io_error(&self.cause)
     }
 
     /// Whether the file was removed or moved away. A link or an archive perhaps has its name now.
-    pub(in crate::sinks) fn is_gone(&self) -> bool {
+    pub fn is_gone(&self) -> bool {
         matches!(
             self.errno(),
             Some(Errno::NOENT | Errno::LOOP | Errno::NOTDIR)
         )
     }
 
-    pub(in crate::sinks) fn detail(&self) -> Detail {
+    pub fn detail(&self) -> Detail {
         let cause = match self.errno() {
             Some(Errno::NOSPC | Errno::DQUOT) => Some(KnownCause::DiskFull),
             Some(Errno::ROFS) => Some(KnownCause::ReadOnlyFileSystem),
@@ -74,7 +70,7 @@ impl FileFailure {
 
     /// Classifies the failure as an outage of the sink, or as transient.
     #[must_use]
-    pub(in crate::sinks) fn fault(&self) -> Fault {
+    pub fn fault(&self) -> Fault {
         match self.errno() {
             Some(errno) if is_outage(errno) => Fault::sink_down(self.detail()),
             // The file ended too early, or a write wrote nothing. These errors have no number.
@@ -92,11 +88,7 @@ impl FileFailure {
     /// Classifies a failure to open or create the subdirectory `partition`. Its records are refused
     /// if the name is too long. Where the message chooses the directory, they are also refused if a
     /// link or file has that name, or if there are too many directories.
-    pub(in crate::sinks) fn fault_opening_partition(
-        &self,
-        partitioning: &Partition,
-        partition: &str,
-    ) -> Fault {
+    pub fn fault_opening_partition(&self, partitioning: &Partition, partition: &str) -> Fault {
         match self.errno() {
             Some(Errno::LOOP | Errno::NOTDIR | Errno::MLINK)
                 if partitioning.separates_messages() =>
@@ -113,11 +105,7 @@ impl FileFailure {
 
     /// Classifies a failure inside the subdirectory `partition`. If `partitioning` depends on more
     /// than the time, other messages can go elsewhere, so an outage concerns only this partition.
-    pub(in crate::sinks) fn fault_in_partition(
-        &self,
-        partitioning: &Partition,
-        partition: &str,
-    ) -> Fault {
+    pub fn fault_in_partition(&self, partitioning: &Partition, partition: &str) -> Fault {
         let fault = self.fault();
         if partitioning.separates_messages() && matches!(fault, Fault::SinkDown { .. }) {
             Fault::PlaceDown {

@@ -5,6 +5,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
+use jetsink_base::backoff::Rng;
 use rustix::fs::{Access, access, statvfs};
 
 use super::Partition;
@@ -12,7 +13,6 @@ use super::encode::EncodedPartition;
 use super::error::FileFailure;
 use super::handle::DirectoryHandle;
 use super::name::STATE_DIRECTORY;
-use crate::base::backoff::Rng;
 
 const PROBE_NAME: &str = "probe.tmp";
 /// The name of a probe file in directories with records. Readers do not see hidden files.
@@ -25,17 +25,17 @@ const MAX_INDEX_BYTES_PER_RECORD: u64 = 24;
 
 /// The size and the directories of a failed write, which a probe imitates.
 #[derive(Clone, Debug, Default)]
-pub(in crate::sinks) struct FailureProbe {
+pub struct FailureProbe {
     /// Bytes that were to be written.
-    pub(in crate::sinks) bytes: u64,
+    pub bytes: u64,
     /// The subdirectories to test. Empty if partitions depend on more than the time, since one
     /// failed partition then does not stop the others.
-    pub(in crate::sinks) partitions: Vec<Arc<str>>,
+    pub partitions: Vec<Arc<str>>,
 }
 
 impl FailureProbe {
     /// The probe to use if writing these parts of a batch fails.
-    pub(in crate::sinks) fn of(parts: &[EncodedPartition], partitioning: &Partition) -> Self {
+    pub fn of(parts: &[EncodedPartition], partitioning: &Partition) -> Self {
         let bytes = parts.iter().map(|part| {
             let lines = u64::try_from(part.lines.len()).unwrap_or(u64::MAX);
             let data = u64::try_from(part.data.len()).unwrap_or(u64::MAX);
@@ -57,7 +57,7 @@ impl FailureProbe {
 
     /// Merges the probes of two failures. Batches of different sizes can fail at the same time, and
     /// the disk needs room for the largest.
-    pub(in crate::sinks) fn merged_with(mut self, earlier: Option<&Self>) -> Self {
+    pub fn merged_with(mut self, earlier: Option<&Self>) -> Self {
         if let Some(earlier) = earlier {
             self.bytes = self.bytes.max(earlier.bytes);
             let additional: Vec<_> = earlier
@@ -73,7 +73,7 @@ impl FailureProbe {
 
     /// Writes and syncs as many bytes as failed, and creates and removes a file in every directory
     /// that failed.
-    pub(in crate::sinks) fn probe(
+    pub fn probe(
         &self,
         base_dir: &Arc<DirectoryHandle>,
         state_dir: &DirectoryHandle,
@@ -95,7 +95,7 @@ impl FailureProbe {
 }
 
 /// Whether the directory is in place, may be written and has room. Writes nothing.
-pub(in crate::sinks) fn looks_writable(base_dir: &DirectoryHandle) -> bool {
+pub fn looks_writable(base_dir: &DirectoryHandle) -> bool {
     let may_write = |path: &Path| access(path, Access::WRITE_OK | Access::EXEC_OK).is_ok();
     let has_room = statvfs(base_dir.path()).is_ok_and(|disk| {
         // Some file systems do not count inodes.

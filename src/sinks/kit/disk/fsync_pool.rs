@@ -11,20 +11,20 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::thread::ScopedJoinHandle;
 
+use jetsink_base::pipeline_name::inherited;
 use parking_lot::Mutex;
 
 use super::error::FileFailure;
-use crate::base::pipeline_name::inherited;
 
 /// Blocking work on one file, such as a write and its sync.
-pub(in crate::sinks) type FileJob = Box<dyn FnOnce() -> Result<(), FileFailure> + Send>;
+pub type FileJob = Box<dyn FnOnce() -> Result<(), FileFailure> + Send>;
 
 /// The index of a job, and its result.
 type JobResult = (usize, Result<(), FileFailure>);
 
 /// Worker threads with a queue of jobs. The threads end when the pool is dropped.
 #[derive(Debug)]
-pub(in crate::sinks) struct FsyncPool {
+pub struct FsyncPool {
     jobs: SyncSender<(usize, FileJob)>,
     finished: Receiver<JobResult>,
     /// The receiving end of `jobs`, which the threads share.
@@ -37,7 +37,7 @@ pub(in crate::sinks) struct FsyncPool {
 impl FsyncPool {
     /// Starts a pool with one thread, which grows on demand up to `threads`. A process can have
     /// many sinks, and most of them never need a second thread.
-    pub(in crate::sinks) fn start(threads: usize) -> Result<Self, FileFailure> {
+    pub fn start(threads: usize) -> Result<Self, FileFailure> {
         let (jobs, queue) = sync_channel::<(usize, FileJob)>(threads);
         // Large enough that no thread ever waits to send its response.
         let (sender, finished) = sync_channel(threads * 2 + 2);
@@ -69,7 +69,7 @@ impl FsyncPool {
 
     /// Runs all jobs, and returns their results in order. The calling thread runs the first job,
     /// and each job for which the queue has no room.
-    pub(in crate::sinks) fn run(&mut self, jobs: Vec<FileJob>) -> Vec<Result<(), FileFailure>> {
+    pub fn run(&mut self, jobs: Vec<FileJob>) -> Vec<Result<(), FileFailure>> {
         let _works_with_fewer = self.grow_to(jobs.len().saturating_sub(1));
         let mut results: Vec<_> = jobs.iter().map(|_| Err(thread_failure())).collect();
         let mut jobs = jobs.into_iter().enumerate();
@@ -107,10 +107,7 @@ impl FsyncPool {
 const MAX_SCOPED_THREADS: usize = 16;
 
 /// Calls `work` for all items on a few threads. Returns the results in order.
-pub(in crate::sinks) fn parallel_map<T: Sync, R: Send>(
-    items: &[T],
-    work: impl Fn(&T) -> R + Sync,
-) -> Vec<R> {
+pub fn parallel_map<T: Sync, R: Send>(items: &[T], work: impl Fn(&T) -> R + Sync) -> Vec<R> {
     let items_per_thread = items.len().div_ceil(MAX_SCOPED_THREADS);
     if items_per_thread == 0 || items.len() == 1 {
         return items.iter().map(work).collect();

@@ -30,8 +30,7 @@ const FILE_FLAGS: OFlags = OFlags::NOFOLLOW
 
 /// Runs `open`, and gives the file the mode of an archive if `open` has created it. Creating the
 /// file beforehand is not safe for SQLite, because closing a file drops the locks of the process.
-#[cfg(any(feature = "sqlite", feature = "iceberg"))]
-pub(in crate::sinks) fn with_archive_mode<T>(file: &Path, open: impl FnOnce() -> T) -> T {
+pub fn with_archive_mode<T>(file: &Path, open: impl FnOnce() -> T) -> T {
     let is_new = !file.exists();
     let opened = open();
     if is_new && let Ok(created) = fs::stat(file) {
@@ -42,13 +41,13 @@ pub(in crate::sinks) fn with_archive_mode<T>(file: &Path, open: impl FnOnce() ->
 }
 
 /// The name of an unfinished file. It is hidden from readers, and the next start removes it.
-pub(in crate::sinks) fn temporary_name(name: &str) -> String {
+pub fn temporary_name(name: &str) -> String {
     format!("{TEMPORARY_PREFIX}{name}{TEMPORARY_SUFFIX}")
 }
 
 /// Returns the relative paths from the base directory down to a partition. For `a/b` these are the
 /// empty path, `a` and `a/b`.
-pub(in crate::sinks) fn with_parents(path: &str) -> impl Iterator<Item = &str> {
+pub fn with_parents(path: &str) -> impl Iterator<Item = &str> {
     let parents = path
         .match_indices('/')
         .filter_map(|(end, _)| path.get(..end));
@@ -59,7 +58,7 @@ pub(in crate::sinks) fn with_parents(path: &str) -> impl Iterator<Item = &str> {
 
 /// A directory that is held open.
 #[derive(Debug)]
-pub(in crate::sinks) struct DirectoryHandle {
+pub struct DirectoryHandle {
     fd: File,
     path: PathBuf,
 }
@@ -73,7 +72,7 @@ struct Inode {
 
 impl DirectoryHandle {
     /// Opens the base directory, and creates it if it is missing. Its path can contain links.
-    pub(in crate::sinks) fn open_base(path: &Path) -> Result<Self, FileFailure> {
+    pub fn open_base(path: &Path) -> Result<Self, FileFailure> {
         let absolute =
             std::path::absolute(path).map_err(|cause| FileFailure::new("resolve", path, cause))?;
         let missing: Vec<&Path> = absolute
@@ -93,7 +92,7 @@ impl DirectoryHandle {
     }
 
     /// Like [`DirectoryHandle::open_base`], but fails if the directory is missing.
-    pub(in crate::sinks) fn open_path(path: &Path) -> Result<Self, FileFailure> {
+    pub fn open_path(path: &Path) -> Result<Self, FileFailure> {
         let fd = fs::open(path, DIRECTORY_FLAGS, Mode::empty())
             .map_err(|errno| FileFailure::new("open", path, errno))?;
         Ok(Self {
@@ -104,7 +103,7 @@ impl DirectoryHandle {
 
     /// Locks the directory while this value keeps it open. Returns false if another process has the
     /// lock.
-    pub(in crate::sinks) fn lock(&self) -> Result<bool, FileFailure> {
+    pub(crate) fn lock(&self) -> Result<bool, FileFailure> {
         match fs::flock(&self.fd, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => Ok(true),
             Err(Errno::WOULDBLOCK) => Ok(false),
@@ -112,12 +111,12 @@ impl DirectoryHandle {
         }
     }
 
-    pub(in crate::sinks) fn path(&self) -> &Path {
+    pub fn path(&self) -> &Path {
         &self.path
     }
 
     /// Opens the directory `name` in this one.
-    pub(in crate::sinks) fn subdirectory(&self, name: &str) -> Result<Self, FileFailure> {
+    pub(crate) fn subdirectory(&self, name: &str) -> Result<Self, FileFailure> {
         let fd = fs::openat(
             &self.fd,
             name,
@@ -133,10 +132,7 @@ impl DirectoryHandle {
 
     /// Opens or creates the directory `name`. Returns true if it is new; then the caller must sync
     /// this directory.
-    pub(in crate::sinks) fn open_or_create_subdirectory(
-        &self,
-        name: &str,
-    ) -> Result<(Self, bool), FileFailure> {
+    pub fn open_or_create_subdirectory(&self, name: &str) -> Result<(Self, bool), FileFailure> {
         let is_created = match fs::mkdirat(&self.fd, name, DIRECTORY_MODE) {
             Ok(()) => true,
             Err(Errno::EXIST) => false,
@@ -146,10 +142,7 @@ impl DirectoryHandle {
     }
 
     /// Opens the directory at a relative path such as `a/b`. An empty path means this directory.
-    pub(in crate::sinks) fn partition(
-        self: &Arc<Self>,
-        path: &str,
-    ) -> Result<Arc<Self>, FileFailure> {
+    pub fn partition(self: &Arc<Self>, path: &str) -> Result<Arc<Self>, FileFailure> {
         let mut names = path.split('/').filter(|name| !name.is_empty());
         names.try_fold(Arc::clone(self), |directory, name| {
             directory.subdirectory(name).map(Arc::new)
@@ -159,7 +152,7 @@ impl DirectoryHandle {
     /// Like [`DirectoryHandle::partition`], but creates missing directories, up to
     /// `max_directories` in one directory. Returns true if a directory is new. Then the caller must
     /// sync the directories of [`with_parents`].
-    pub(in crate::sinks) fn open_or_create_partition(
+    pub fn open_or_create_partition(
         self: &Arc<Self>,
         path: &str,
         max_directories: usize,
@@ -185,7 +178,7 @@ impl DirectoryHandle {
 
     /// Like [`DirectoryHandle::open_or_create_partition`], but also syncs the names of new
     /// directories.
-    pub(in crate::sinks) fn ensure_synced_partition(
+    pub fn ensure_synced_partition(
         self: &Arc<Self>,
         path: &str,
         max_directories: usize,
@@ -198,7 +191,7 @@ impl DirectoryHandle {
     }
 
     /// The paths of the directories below this one, down to `depth` levels.
-    pub(in crate::sinks) fn partitions(&self, depth: usize) -> Result<Vec<String>, FileFailure> {
+    pub fn partitions(&self, depth: usize) -> Result<Vec<String>, FileFailure> {
         let mut found = Vec::new();
         for name in self.subdirectory_names()? {
             if depth > 1 {
@@ -217,7 +210,7 @@ impl DirectoryHandle {
     }
 
     /// Creates a file. Fails if the name exists.
-    pub(in crate::sinks) fn create(&self, name: &str) -> Result<File, FileFailure> {
+    pub fn create(&self, name: &str) -> Result<File, FileFailure> {
         let flags = FILE_FLAGS | OFlags::CREATE | OFlags::EXCL | OFlags::RDWR;
         fs::openat(&self.fd, name, flags, FILE_MODE)
             .map(File::from)
@@ -226,7 +219,7 @@ impl DirectoryHandle {
 
     /// Creates a file that nobody can see until it is [linked](Self::link) as `name`. Returns `None`
     /// if the system has no such files.
-    pub(in crate::sinks) fn create_unnamed(&self, name: &str) -> Result<Option<File>, FileFailure> {
+    pub fn create_unnamed(&self, name: &str) -> Result<Option<File>, FileFailure> {
         match unnamed::create(&self.fd, FILE_MODE) {
             Ok(file) => Ok(Some(file)),
             Err(Errno::OPNOTSUPP | Errno::ISDIR | Errno::INVAL) => Ok(None),
@@ -235,22 +228,22 @@ impl DirectoryHandle {
     }
 
     /// Gives an unnamed file a name. Fails if the name exists.
-    pub(in crate::sinks) fn link(&self, file: &File, name: &str) -> Result<(), FileFailure> {
+    pub fn link(&self, file: &File, name: &str) -> Result<(), FileFailure> {
         unnamed::link(file, &self.fd, name).map_err(|errno| self.failure("create", name, errno))
     }
 
     /// Opens a regular file to read and write.
-    pub(in crate::sinks) fn open(&self, name: &str) -> Result<File, FileFailure> {
+    pub fn open(&self, name: &str) -> Result<File, FileFailure> {
         self.open_regular(name, OFlags::RDWR)
     }
 
     /// Opens a regular file to read.
-    pub(in crate::sinks) fn open_to_read(&self, name: &str) -> Result<File, FileFailure> {
+    pub fn open_to_read(&self, name: &str) -> Result<File, FileFailure> {
         self.open_regular(name, OFlags::RDONLY)
     }
 
     /// Opens a regular file to read. Creates it if it is missing.
-    pub(in crate::sinks) fn open_or_create(&self, name: &str) -> Result<File, FileFailure> {
+    pub fn open_or_create(&self, name: &str) -> Result<File, FileFailure> {
         self.open_regular(name, OFlags::RDONLY | OFlags::CREATE)
     }
 
@@ -266,7 +259,7 @@ impl DirectoryHandle {
     }
 
     /// Whether anything has this name.
-    pub(in crate::sinks) fn contains(&self, name: &str) -> Result<bool, FileFailure> {
+    pub fn contains(&self, name: &str) -> Result<bool, FileFailure> {
         match fs::statat(&self.fd, name, AtFlags::SYMLINK_NOFOLLOW) {
             Ok(_) => Ok(true),
             Err(Errno::NOENT) => Ok(false),
@@ -275,7 +268,7 @@ impl DirectoryHandle {
     }
 
     /// Whether anything has one of these names.
-    pub(in crate::sinks) fn contains_any(
+    pub fn contains_any(
         &self,
         names: impl IntoIterator<Item = String>,
     ) -> Result<bool, FileFailure> {
@@ -285,7 +278,7 @@ impl DirectoryHandle {
     }
 
     /// Whether a regular file has this name. Links and pipes do not count.
-    pub(in crate::sinks) fn contains_file(&self, name: &str) -> Result<bool, FileFailure> {
+    pub fn contains_file(&self, name: &str) -> Result<bool, FileFailure> {
         match fs::statat(&self.fd, name, AtFlags::SYMLINK_NOFOLLOW) {
             Ok(stat) => Ok(FileType::from_raw_mode(stat.st_mode) == FileType::RegularFile),
             Err(Errno::NOENT) => Ok(false),
@@ -293,23 +286,13 @@ impl DirectoryHandle {
         }
     }
 
-    pub(in crate::sinks) fn rename(
-        &self,
-        from: &str,
-        target: &Self,
-        to: &str,
-    ) -> Result<(), FileFailure> {
+    pub fn rename(&self, from: &str, target: &Self, to: &str) -> Result<(), FileFailure> {
         fs::renameat(&self.fd, from, &target.fd, to)
             .map_err(|errno| self.failure("rename", from, errno))
     }
 
     /// Like [`DirectoryHandle::rename`], but fails if the new name exists.
-    pub(in crate::sinks) fn rename_new(
-        &self,
-        from: &str,
-        target: &Self,
-        to: &str,
-    ) -> Result<(), FileFailure> {
+    pub fn rename_new(&self, from: &str, target: &Self, to: &str) -> Result<(), FileFailure> {
         match fs::renameat_with(&self.fd, from, &target.fd, to, RenameFlags::NOREPLACE) {
             // Some file systems cannot check the new name and rename in one step. jetsink then uses
             // two steps.
@@ -324,7 +307,7 @@ impl DirectoryHandle {
     }
 
     /// Removes a file. A missing file is no error.
-    pub(in crate::sinks) fn remove(&self, name: &str) -> Result<(), FileFailure> {
+    pub fn remove(&self, name: &str) -> Result<(), FileFailure> {
         match fs::unlinkat(&self.fd, name, AtFlags::empty()) {
             Ok(()) | Err(Errno::NOENT) => Ok(()),
             Err(errno) => Err(self.failure("remove", name, errno)),
@@ -348,7 +331,7 @@ impl DirectoryHandle {
     }
 
     /// Removes unfinished files of an earlier run. Returns the names of the other regular files.
-    pub(in crate::sinks) fn clean_and_list_files(&self) -> Result<Vec<String>, FileFailure> {
+    pub fn clean_and_list_files(&self) -> Result<Vec<String>, FileFailure> {
         let mut names = self.files()?;
         for name in names.extract_if(.., |name| {
             name.starts_with(TEMPORARY_PREFIX) && name.ends_with(TEMPORARY_SUFFIX)
@@ -359,7 +342,7 @@ impl DirectoryHandle {
     }
 
     /// Syncs the directory's entries, so that new and renamed files survive a power cut.
-    pub(in crate::sinks) fn sync(&self) -> Result<(), FileFailure> {
+    pub fn sync(&self) -> Result<(), FileFailure> {
         // On macOS a plain `fsync` leaves the data in the drive's cache; `sync_all` flushes it.
         self.fd
             .sync_all()
@@ -367,12 +350,12 @@ impl DirectoryHandle {
     }
 
     /// Lists the names of the regular files in this directory.
-    pub(in crate::sinks) fn files(&self) -> Result<Vec<String>, FileFailure> {
+    pub fn files(&self) -> Result<Vec<String>, FileFailure> {
         self.list(FileType::RegularFile)
     }
 
     /// Lists the names of the subdirectories that are not hidden.
-    pub(in crate::sinks) fn subdirectory_names(&self) -> Result<Vec<String>, FileFailure> {
+    pub fn subdirectory_names(&self) -> Result<Vec<String>, FileFailure> {
         let mut names = self.list(FileType::Directory)?;
         names.retain(|name| !name.starts_with('.'));
         Ok(names)
@@ -402,10 +385,7 @@ impl DirectoryHandle {
     }
 
     /// Whether both directories are on one file system.
-    pub(in crate::sinks) fn is_on_same_file_system(
-        &self,
-        other: &Self,
-    ) -> Result<bool, FileFailure> {
+    pub fn is_on_same_file_system(&self, other: &Self) -> Result<bool, FileFailure> {
         let device = |directory: &Self| {
             let stat = fs::fstat(&directory.fd)
                 .map_err(|errno| FileFailure::new("inspect", &directory.path, errno))?;
@@ -415,7 +395,7 @@ impl DirectoryHandle {
     }
 
     /// Fails if the path leads to another directory now.
-    pub(in crate::sinks) fn check_not_moved(&self) -> Result<(), FileFailure> {
+    pub fn check_not_moved(&self) -> Result<(), FileFailure> {
         let opened =
             fs::fstat(&self.fd).map_err(|errno| FileFailure::new("inspect", &self.path, errno))?;
         let found =
@@ -434,7 +414,7 @@ impl DirectoryHandle {
     }
 
     /// Whether the name still leads to this open file.
-    pub(in crate::sinks) fn is_same_file(&self, name: &str, file: &File) -> bool {
+    pub fn is_same_file(&self, name: &str, file: &File) -> bool {
         match (
             fs::fstat(file),
             fs::statat(&self.fd, name, AtFlags::SYMLINK_NOFOLLOW),
@@ -446,7 +426,7 @@ impl DirectoryHandle {
 
     /// Whether somebody deleted the open file while it had this name. False if somebody renamed the
     /// file first: jetsink adds nothing to a renamed file, so no record is missing in a copy of it.
-    pub(in crate::sinks) fn was_deleted_as(&self, name: &Path, file: &File) -> bool {
+    pub fn was_deleted_as(&self, name: &Path, file: &File) -> bool {
         if !fs::fstat(file).is_ok_and(|stat| stat.st_nlink == 0) {
             return false;
         }

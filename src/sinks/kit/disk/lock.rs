@@ -12,6 +12,10 @@ use std::io::{self, Read as _};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
 
+use jetsink_base::text::shell_word;
+use jetsink_message::envelope::SourceNames;
+use jetsink_message::record::RecordContent;
+use jetsink_sinks_contract::OpenError;
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 use rustix::process::geteuid;
@@ -22,11 +26,6 @@ use super::handle::DirectoryHandle;
 use super::name::STATE_DIRECTORY;
 use super::origin::STREAM_FILE;
 use super::{Layout, OutputDirectory};
-use crate::base::text::shell_word;
-use crate::message::envelope::SourceNames;
-#[cfg(feature = "object_store")]
-use crate::message::record::RecordContent;
-use crate::sinks::OpenError;
 
 const LOCK_FILE: &str = "lock";
 /// jetsink reads no more than this. The text of a lock file is much shorter.
@@ -38,16 +37,16 @@ const OBJECTS_LAYOUT: &str = "objects";
 
 /// The held lock. The kernel frees it when the process ends.
 #[derive(Debug)]
-pub(in crate::sinks) struct Lock {
+pub struct Lock {
     #[expect(dead_code, reason = "the lock lives as long as the open file")]
     file: File,
     /// The directory had no owner: no sink has used it, or somebody deleted `.jetsink/`.
-    pub(in crate::sinks) is_new: bool,
+    pub is_new: bool,
 }
 
 /// The pipeline that a directory belongs to, as the lock file names it.
 #[derive(Debug, Deserialize, PartialEq, Eq, Serialize)]
-pub(in crate::sinks) struct Owner {
+pub struct Owner {
     stream: String,
     consumer: String,
     record: String,
@@ -55,7 +54,7 @@ pub(in crate::sinks) struct Owner {
 }
 
 impl Owner {
-    pub(in crate::sinks) fn new(source: &SourceNames, directory: &OutputDirectory) -> Self {
+    pub fn new(source: &SourceNames, directory: &OutputDirectory) -> Self {
         let layout = match directory.layout {
             Layout::Segments => "segments",
             Layout::OneFilePerMessage => FILES_LAYOUT,
@@ -69,8 +68,7 @@ impl Owner {
     }
 
     /// The owner of a directory that the object_store sink writes to.
-    #[cfg(feature = "object_store")]
-    pub(in crate::sinks) fn of_objects(source: &SourceNames, record: RecordContent) -> Self {
+    pub fn of_objects(source: &SourceNames, record: RecordContent) -> Self {
         Self {
             stream: source.stream.clone(),
             consumer: source.consumer.clone(),
@@ -90,7 +88,7 @@ impl Owner {
     }
 
     /// The error if the directory at `path` has another owner. Takes no lock and changes nothing.
-    pub(in crate::sinks) fn conflict_at(&self, path: &Path) -> Option<OpenError> {
+    pub fn conflict_at(&self, path: &Path) -> Option<OpenError> {
         let (owner, base_dir, state_dir) = Self::read(path)?;
         (owner != *self && !has_no_records(&base_dir, &state_dir))
             .then(|| owner.conflict_error(self, &base_dir))
@@ -152,7 +150,7 @@ impl Owner {
 }
 
 /// The error if the directory belongs to another pipeline. Takes no lock and changes nothing.
-pub(in crate::sinks) fn belongs_to_another(
+pub(crate) fn belongs_to_another(
     directory: &OutputDirectory,
     source: &SourceNames,
 ) -> Option<OpenError> {
@@ -161,19 +159,19 @@ pub(in crate::sinks) fn belongs_to_another(
 
 /// The stream and the durable of a files sink that owns this empty directory. That sink keeps no
 /// index, so its directory is also empty after a program has collected the files.
-pub(in crate::sinks) fn owner_of_collected(path: &Path) -> Option<(String, String)> {
+pub fn owner_of_collected(path: &Path) -> Option<(String, String)> {
     let (owner, base_dir, state_dir) = Owner::read(path)?;
     (owner.layout == FILES_LAYOUT && has_no_records(&base_dir, &state_dir))
         .then_some((owner.stream, owner.consumer))
 }
 
 /// Whether the directory belongs to a pipeline with the object_store sink.
-pub(in crate::sinks) fn holds_objects(path: &Path) -> bool {
+pub fn holds_objects(path: &Path) -> bool {
     stream_of_objects(path).is_some()
 }
 
 /// The name of the stream, if the directory belongs to a pipeline with the object_store sink.
-pub(in crate::sinks) fn stream_of_objects(path: &Path) -> Option<String> {
+pub(crate) fn stream_of_objects(path: &Path) -> Option<String> {
     let (owner, ..) = Owner::read(path)?;
     (owner.layout == OBJECTS_LAYOUT).then_some(owner.stream)
 }
@@ -181,7 +179,7 @@ pub(in crate::sinks) fn stream_of_objects(path: &Path) -> Option<String> {
 impl Lock {
     /// Locks `base_dir`, and records this pipeline as its owner in `state_dir`, the subdirectory
     /// `.jetsink`. Fails if another pipeline owns the directory, or another process holds the lock.
-    pub(in crate::sinks) fn take(
+    pub fn take(
         base_dir: &DirectoryHandle,
         state_dir: &DirectoryHandle,
         this_pipeline: &Owner,

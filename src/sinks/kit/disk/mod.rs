@@ -20,54 +20,51 @@ mod name;
 mod origin;
 mod outcome;
 mod partition;
-pub(in crate::sinks) mod segment_names;
+pub mod segment_names;
 mod sink;
 mod state_times;
 mod unnamed;
-pub(in crate::sinks) mod walk;
+pub mod walk;
 
 use std::path::PathBuf;
 
-pub(in crate::sinks) use encode::{EncodedBatch, EncodedPartition};
-pub(in crate::sinks) use error::FileFailure;
-pub(in crate::sinks) use failure_probe::FailureProbe;
-pub(in crate::sinks) use fsync_pool::{FileJob, FsyncPool, parallel_map};
-#[cfg(any(feature = "sqlite", feature = "iceberg"))]
-pub(in crate::sinks) use handle::with_archive_mode;
-pub(in crate::sinks) use handle::{DirectoryHandle, temporary_name, with_parents};
-pub(in crate::sinks) use lock::{
-    Lock, Owner, holds_objects, owner_of_collected, stream_of_objects,
-};
-pub(in crate::sinks) use name::{first_of_segment, message_file, stem, stream_prefix};
-pub(in crate::sinks) use origin::{is_unused, stream_created_at};
-pub(in crate::sinks) use outcome::CommitResults;
+use jetsink_disposition::Refusal;
+use jetsink_message::record::{PayloadMode, Record, RecordContent};
+use jetsink_sinks_contract::SinkInput;
+
+pub use encode::{EncodedBatch, EncodedPartition};
+pub use error::FileFailure;
+pub use failure_probe::FailureProbe;
+pub use fsync_pool::{FileJob, FsyncPool, parallel_map};
+pub use handle::with_archive_mode;
+pub use handle::{DirectoryHandle, temporary_name, with_parents};
+pub(crate) use lock::stream_of_objects;
+pub use lock::{Lock, Owner, holds_objects, owner_of_collected};
+pub use name::{first_of_segment, message_file, stem, stream_prefix};
+pub use origin::{is_unused, stream_created_at};
+pub use outcome::CommitResults;
 pub use partition::Partition;
-pub(in crate::sinks) use sink::{DiskSink, LockedDirectory, Store, check_directory, open};
-pub(crate) use state_times::refresh_state_times;
-#[cfg(feature = "object_store")]
-pub(in crate::sinks) use {
+pub use sink::{DiskSink, LockedDirectory, Store, check_directory, open};
+pub use state_times::refresh_state_times;
+pub use {
     failure_probe::looks_writable,
     name::STATE_DIRECTORY,
     sink::{check_directory_for, save_stream},
 };
 
-use crate::disposition::Refusal;
-use crate::message::record::{PayloadMode, Record, RecordContent};
-use crate::sinks::SinkInput;
-
 /// The configured directory of a sink, with the settings for the files in it.
 #[derive(Clone, Debug)]
-pub(in crate::sinks) struct OutputDirectory {
-    pub(in crate::sinks) path: PathBuf,
-    pub(in crate::sinks) layout: Layout,
-    pub(in crate::sinks) record: RecordContent,
-    pub(in crate::sinks) payload_mode: PayloadMode,
-    pub(in crate::sinks) partition: Partition,
+pub struct OutputDirectory {
+    pub path: PathBuf,
+    pub layout: Layout,
+    pub record: RecordContent,
+    pub payload_mode: PayloadMode,
+    pub partition: Partition,
 }
 
 impl OutputDirectory {
     /// The directory and the record of a message. Does not touch the disk.
-    pub(in crate::sinks) fn input(&self, record: &Record) -> Result<SinkInput, Refusal> {
+    pub fn input(&self, record: &Record) -> Result<SinkInput, Refusal> {
         let mut encoder = encode::BatchEncoder::new(self, &[]);
         encoder.add(record)?;
         let mut input = SinkInput::default();
@@ -82,7 +79,7 @@ impl OutputDirectory {
 
 /// How records are divided into files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::sinks) enum Layout {
+pub enum Layout {
     /// NDJSON segments.
     Segments,
     /// One file for every message.

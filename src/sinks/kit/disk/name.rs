@@ -3,23 +3,22 @@
 
 use std::fmt::Write as _;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_message::envelope::Identity;
 use percent_encoding::percent_decode_str;
 
-use crate::base::clock::Timestamp;
-use crate::message::envelope::Identity;
-
 /// Longest name a file system takes, in bytes.
-pub(in crate::sinks) const MAX_NAME_BYTES: usize = 255;
+pub(crate) const MAX_NAME_BYTES: usize = 255;
 /// The directory of the lock and the indexes. No escaped name begins with a dot, so no subject can
 /// name it.
-pub(in crate::sinks) const STATE_DIRECTORY: &str = ".jetsink";
+pub const STATE_DIRECTORY: &str = ".jetsink";
 /// Longest part of the stream's name in a file name; the rest of the name needs about 80 bytes.
 const MAX_STREAM_BYTES: usize = 120;
 
 /// Escapes a name losslessly to one path component: letters and digits of any script, `-`, `_`,
 /// `=`, `+`, `@`, `,` and a dot that is not the first stay; every other character becomes `%XX` for
 /// each of its bytes.
-pub(in crate::sinks) fn escape(name: &str) -> String {
+pub(crate) fn escape(name: &str) -> String {
     let mut out = String::with_capacity(name.len());
     for (offset, character) in name.char_indices() {
         let is_safe = match character {
@@ -55,7 +54,7 @@ pub(super) fn unescape(name: &str) -> String {
 /// Returns the name of a segment (a file of many records) without its extension. The name consists
 /// of the stream, and the sequence and time of the `first` message. An `attempt` above 0 is
 /// appended, for the case that the name is taken.
-pub(in crate::sinks) fn stem(stream: &str, first: Identity, attempt: u32) -> String {
+pub fn stem(stream: &str, first: Identity, attempt: u32) -> String {
     let stored_at = first
         .stored_at
         .strftime("%Y%m%dT%H%M%SZ")
@@ -72,7 +71,7 @@ pub(in crate::sinks) fn stem(stream: &str, first: Identity, attempt: u32) -> Str
 }
 
 /// Reverses [`stem`] for a file with any extension. The time has only whole seconds.
-pub(in crate::sinks) fn first_of_segment(stream_prefix: &str, file_name: &str) -> Option<Identity> {
+pub fn first_of_segment(stream_prefix: &str, file_name: &str) -> Option<Identity> {
     let rest = file_name.strip_prefix(stream_prefix)?.strip_prefix('-')?;
     let (sequence, rest) = rest.split_once('-')?;
     let (time, _) = rest.split_once('Z')?;
@@ -86,11 +85,7 @@ pub(in crate::sinks) fn first_of_segment(stream_prefix: &str, file_name: &str) -
 
 /// The name of the file of one message. It depends only on the identity of the message, so a second
 /// delivery finds the file.
-pub(in crate::sinks) fn message_file(
-    stream_prefix: &str,
-    identity: Identity,
-    extension: &str,
-) -> String {
+pub fn message_file(stream_prefix: &str, identity: Identity, extension: &str) -> String {
     format!(
         "{stream_prefix}-{:020}-{}.{extension}",
         identity.sequence, identity.stored_at.0
@@ -98,7 +93,7 @@ pub(in crate::sinks) fn message_file(
 }
 
 /// The name of the stream as part of file names. A long name is cut and gets a checksum.
-pub(in crate::sinks) fn stream_prefix(stream: &str) -> String {
+pub fn stream_prefix(stream: &str) -> String {
     let mut escaped = escape(stream);
     if escaped.len() > MAX_STREAM_BYTES {
         let checksum = crc32fast::hash(stream.as_bytes());

@@ -20,7 +20,7 @@ const MAX_BYTES: u64 = 64;
 /// When the stream that fed this directory was created, in nanoseconds since 1970. `None`: no
 /// stream has fed the directory, or the file cannot be read.
 #[must_use]
-pub(in crate::sinks) fn stream_created_at(directory: &Path) -> Option<i64> {
+pub fn stream_created_at(directory: &Path) -> Option<i64> {
     if !directory.join(STATE_DIRECTORY).is_dir() {
         return None;
     }
@@ -40,7 +40,7 @@ pub(in crate::sinks) fn stream_created_at(directory: &Path) -> Option<i64> {
 
 /// Whether no durable has fed this directory, and it is missing or contains no visible file.
 #[must_use]
-pub(in crate::sinks) fn is_unused(directory: &Path) -> bool {
+pub fn is_unused(directory: &Path) -> bool {
     let is_hidden = |name: &OsStr| name.as_encoded_bytes().starts_with(b".");
     let mut entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
     stream_created_at(directory).is_none() && entries.all(|entry| is_hidden(&entry.file_name()))
@@ -48,7 +48,7 @@ pub(in crate::sinks) fn is_unused(directory: &Path) -> bool {
 
 /// Saves when the stream was created, and syncs the file. Blocks. Only the process with the lock is
 /// allowed to call it.
-pub(in crate::sinks) fn note_stream(directory: &Path, created: i64) -> Result<(), FileFailure> {
+pub(crate) fn note_stream(directory: &Path, created: i64) -> Result<(), FileFailure> {
     if stream_created_at(directory) == Some(created) {
         return Ok(());
     }

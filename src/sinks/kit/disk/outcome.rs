@@ -1,27 +1,24 @@
 //! Collects the result of each record that a sink writes to disk, and reports them to the write
 //! loop.
 
-use crate::disposition::Fault;
-use crate::sinks::kit::driver::Call;
+use jetsink_disposition::Fault;
+
+use crate::driver::Call;
 
 /// The results of writing one batch. Records are identified by their indexes in the batch. A record
 /// that is in neither list is written again.
 #[derive(Debug, Default)]
-pub(in crate::sinks) struct CommitResults {
-    pub(in crate::sinks) committed: Vec<usize>,
-    pub(in crate::sinks) failed: Vec<(usize, Fault)>,
+pub struct CommitResults {
+    pub committed: Vec<usize>,
+    pub failed: Vec<(usize, Fault)>,
 }
 
 impl CommitResults {
-    pub(in crate::sinks) fn commit(&mut self, records: impl IntoIterator<Item = usize>) {
+    pub fn commit(&mut self, records: impl IntoIterator<Item = usize>) {
         self.committed.extend(records);
     }
 
-    pub(in crate::sinks) fn fail(
-        &mut self,
-        records: impl IntoIterator<Item = usize>,
-        fault: &Fault,
-    ) {
+    pub fn fail(&mut self, records: impl IntoIterator<Item = usize>, fault: &Fault) {
         self.failed
             .extend(records.into_iter().map(|record| (record, fault.clone())));
     }
@@ -30,7 +27,7 @@ impl CommitResults {
 impl CommitResults {
     /// Turns the outages of single partitions into an outage of the whole sink, unless `works`
     /// shows that the sink can still write elsewhere.
-    pub(in crate::sinks) fn escalate_to_sink_down_unless(&mut self, works: impl FnOnce() -> bool) {
+    pub fn escalate_to_sink_down_unless(&mut self, works: impl FnOnce() -> bool) {
         let is_partition_down =
             |(_, fault): &(usize, Fault)| matches!(fault, Fault::PlaceDown { .. });
         if !self.failed.iter().any(is_partition_down) || works() {
@@ -71,7 +68,7 @@ impl CommitResults {
 
     /// Gives each duplicate in the batch the result of the message's first occurrence, which alone
     /// was written. Each pair has the index of a duplicate and that of the first occurrence.
-    pub(in crate::sinks) fn apply_to_copies(&mut self, copies: &[(usize, usize)]) {
+    pub(crate) fn apply_to_copies(&mut self, copies: &[(usize, usize)]) {
         for (copy, first) in copies {
             if self.committed.contains(first) {
                 self.committed.push(*copy);

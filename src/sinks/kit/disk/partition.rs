@@ -7,15 +7,15 @@
 
 use std::borrow::Cow;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_base::reason::ReasonCode;
+use jetsink_base::value::Checks;
+use jetsink_disposition::Refusal;
+use jetsink_message::record::{Record, Template, TemplateError};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::name::{MAX_NAME_BYTES, escape, unescape};
-use crate::base::clock::Timestamp;
-use crate::base::reason::ReasonCode;
-use crate::base::value::Checks;
-use crate::disposition::Refusal;
-use crate::message::record::{Record, Template, TemplateError};
 
 /// Short names for frequent templates.
 const SHORT_NAMES: [(&str, &str); 3] = [
@@ -73,7 +73,7 @@ impl Partition {
     }
 
     /// Refuses a template with an empty level, and a constant text that is not a short name.
-    pub(in crate::sinks) fn check(&self, checks: &mut Checks<'_>) {
+    pub fn check(&self, checks: &mut Checks<'_>) {
         let remedy = "write \"none\", \"subject\", \"day\", or a template such as \"{tokens[1]}/{timestamp:%Y-%m-%d}\"";
         if self.levels.iter().any(Template::is_empty) {
             checks.refuse("partition", "has a directory without a name", remedy);
@@ -86,30 +86,30 @@ impl Partition {
     }
 
     /// Returns the name of this setting if the template reads the payload.
-    pub(in crate::sinks) fn key_reading_body(&self) -> Option<String> {
+    pub fn key_reading_body(&self) -> Option<String> {
         let reads_body = self.levels.iter().any(Template::reads_body);
         reads_body.then(|| "partition".to_owned())
     }
 
     /// Whether all records go to the base directory.
-    pub(in crate::sinks) const fn is_none(&self) -> bool {
+    pub const fn is_none(&self) -> bool {
         self.levels.is_empty()
     }
 
     /// Whether messages of the same time can go to different directories. Then a directory that
     /// fails stops only its own messages.
-    pub(in crate::sinks) fn separates_messages(&self) -> bool {
+    pub fn separates_messages(&self) -> bool {
         self.levels.iter().any(Template::names_messages)
     }
 
     /// How many levels of directories there are.
-    pub(in crate::sinks) const fn depth(&self) -> usize {
+    pub const fn depth(&self) -> usize {
         self.levels.len()
     }
 
     /// How many directories jetsink can create in one directory. The limit guards against values
     /// that producers choose, so it does not apply to a template that uses only the time.
-    pub(in crate::sinks) fn max_directories(&self) -> usize {
+    pub fn max_directories(&self) -> usize {
         if SHORT_NAMES.iter().any(|(name, _)| *name == self.text) || !self.separates_messages() {
             usize::MAX
         } else {
@@ -121,13 +121,13 @@ impl Partition {
     ///
     /// # Errors
     /// The message lacks a value of the template, or a name would be too long.
-    pub(in crate::sinks) fn directory_of(&self, record: &Record) -> Result<String, Refusal> {
+    pub(crate) fn directory_of(&self, record: &Record) -> Result<String, Refusal> {
         self.path_of(&self.levels, record, |_, text| escape(text))
     }
 
     /// The legacy path of the partition at `path`. `None` if it is the same, or was too long to
     /// exist.
-    pub(in crate::sinks) fn legacy_directory(&self, path: &str) -> Option<String> {
+    pub fn legacy_directory(&self, path: &str) -> Option<String> {
         if self.levels.len() == self.legacy_levels.len() {
             return None;
         }
@@ -147,7 +147,7 @@ impl Partition {
 
     /// The current and the legacy directory for messages with this timestamp, as far as the time
     /// determines them. The flag is true if more levels follow, so that a search must be recursive.
-    pub(in crate::sinks) fn directories_at(&self, stored_at: Timestamp) -> Vec<(String, bool)> {
+    pub fn directories_at(&self, stored_at: Timestamp) -> Vec<(String, bool)> {
         let mut directories = vec![
             directory_at(&self.levels, stored_at),
             directory_at(&self.legacy_levels, stored_at),
@@ -207,7 +207,6 @@ fn split_dates(level: &Template) -> Vec<Template> {
 }
 
 /// Escapes the text of a level, and each `=` that can come from a message.
-#[cfg(feature = "object_store")]
 fn escape_for_table(level: &Template, text: &str) -> String {
     let literal_equals_signs = if level.quotes_messages() {
         level.prefix()
@@ -232,12 +231,11 @@ fn directory_at(levels: &[Template], stored_at: Timestamp) -> (String, bool) {
     (names.join("/"), names.len() < levels.len())
 }
 
-#[cfg(feature = "object_store")]
 impl Partition {
     /// Like [`directory_of`](Self::directory_of), for directories that query engines read as a
     /// table. Those read `name=value` as a column, and skip a directory that begins with `_`. So
     /// both characters are escaped where they come from a message.
-    pub(in crate::sinks) fn table_directory_of(&self, record: &Record) -> Result<String, Refusal> {
+    pub fn table_directory_of(&self, record: &Record) -> Result<String, Refusal> {
         self.path_of(&self.levels, record, |level, text| {
             let name = escape_for_table(level, text);
             match name.strip_prefix('_') {
@@ -251,20 +249,20 @@ impl Partition {
 
     /// As [`table_directory_of`](Self::table_directory_of), for the legacy directory, which is
     /// usually the same.
-    pub(in crate::sinks) fn legacy_table_directory_of(&self, record: &Record) -> Option<String> {
+    pub fn legacy_table_directory_of(&self, record: &Record) -> Option<String> {
         self.path_of(&self.legacy_levels, record, escape_for_table)
             .ok()
     }
 
     /// The names of the levels with the form `name=value`.
-    pub(in crate::sinks) fn columns(&self) -> impl Iterator<Item = &str> {
+    pub fn columns(&self) -> impl Iterator<Item = &str> {
         self.levels
             .iter()
             .filter_map(|level| Some(level.prefix().split_once('=')?.0))
     }
 
     /// Whether all messages of one second have the same directory.
-    pub(in crate::sinks) fn keeps_seconds_together(&self) -> bool {
+    pub fn keeps_seconds_together(&self) -> bool {
         !self.separates_messages()
             && self.directories_at(Timestamp(0)) == self.directories_at(Timestamp(999_999_999))
     }
@@ -298,8 +296,9 @@ impl JsonSchema for Partition {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_message::envelope::builder::envelope;
+
     use super::*;
-    use crate::testing::builders::envelope;
 
     #[test]
     fn only_directories_that_producers_name_are_limited() {
@@ -340,7 +339,7 @@ mod tests {
     fn a_slash_in_the_format_of_a_time_separates_directories() {
         let mut message = envelope(1).subject(".a/b").build();
         message.stored_at =
-            crate::base::clock::Timestamp::from_rfc3339("2026-12-26T04:00:00Z").unwrap();
+            jetsink_base::clock::Timestamp::from_rfc3339("2026-12-26T04:00:00Z").unwrap();
         let message = Record::new(message);
         for (template, directory, former) in [
             ("{timestamp:%Y/%m/%d}", "2026/12/26", Some("2026%2F12%2F26")),

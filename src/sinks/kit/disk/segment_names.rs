@@ -5,16 +5,17 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use jetsink_sinks_contract::ReadBackError;
+
 use super::walk::each_file;
-use crate::sinks::ReadBackError;
-use crate::sinks::kit::format::FileEncoding;
+use crate::format::FileEncoding;
 
 /// The extension of a segment that a daemon is writing.
-pub(in crate::sinks) const OPEN: &str = ".ndjson.open";
+pub const OPEN: &str = ".ndjson.open";
 /// The extensions of a segment, in the order in which the segment gets them. The next name exists
 /// before the previous name disappears, so a reader that tries them in this order finds the
 /// segment.
-pub(in crate::sinks) const EXTENSIONS: [(&str, FileEncoding); 6] = [
+pub const EXTENSIONS: [(&str, FileEncoding); 6] = [
     (OPEN, FileEncoding::Plain),
     (".ndjson", FileEncoding::Plain),
     (".ndjson.zst", FileEncoding::Zstd),
@@ -27,7 +28,7 @@ const MAX_LISTINGS: usize = 5;
 
 /// The names of a directory's segments, without their extensions. A listing can miss a file that is
 /// renamed meanwhile, so it is repeated until it shows nothing new.
-pub(in crate::sinks) fn stems(
+pub fn stems(
     directory: &Path,
     warn: &mut dyn FnMut(String),
 ) -> Result<BTreeSet<String>, ReadBackError> {

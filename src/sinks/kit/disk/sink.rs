@@ -8,6 +8,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_delivery::{
+    BoxFuture, Guarantee, Memory, OlderStream, Sink, SinkNotice, SinkNotices, SinkProfile,
+    StreamHistory, Turn, WriteBatch, WriteReport,
+};
+use jetsink_diagnostics::{Code, Finding};
+use jetsink_disposition::{Destination, Fault, Refusal};
+use jetsink_jetstream::preflight::DestinationHistory;
+use jetsink_message::envelope::{Identity, SourceNames};
+use jetsink_message::record::Record;
+use jetsink_sinks_contract::{DestinationCheck, OpenError};
 use tokio::sync::{Mutex, oneshot};
 
 use super::OutputDirectory;
@@ -19,21 +30,10 @@ use super::lock::{Lock, Owner};
 use super::name::STATE_DIRECTORY;
 use super::origin::{note_stream, stream_created_at};
 use super::outcome::CommitResults;
-use crate::base::clock::Timestamp;
-use crate::delivery::{
-    BoxFuture, Guarantee, Memory, OlderStream, Sink, SinkNotice, SinkNotices, SinkProfile,
-    StreamHistory, Turn, WriteBatch, WriteReport,
-};
-use crate::diagnostics::{Code, Finding};
-use crate::disposition::{Destination, Fault, Refusal};
-use crate::jetstream::preflight::DestinationHistory;
-use crate::message::envelope::{Identity, SourceNames};
-use crate::message::record::Record;
-use crate::sinks::kit::driver::{self, Call, Grouping, Writer};
-use crate::sinks::{DestinationCheck, OpenError};
+use crate::driver::{self, Call, Grouping, Writer};
 
 /// The one writer of a directory. Every call blocks.
-pub(in crate::sinks) trait Store: Debug + Send + 'static {
+pub trait Store: Debug + Send + 'static {
     const NAME: &'static str;
 
     /// Writes and syncs the records.
@@ -77,23 +77,19 @@ pub(in crate::sinks) trait Store: Debug + Send + 'static {
 
 /// A directory whose lock is held.
 #[derive(Debug)]
-pub(in crate::sinks) struct LockedDirectory {
+pub struct LockedDirectory {
     /// The configured directory.
-    pub(in crate::sinks) base_dir: Arc<DirectoryHandle>,
+    pub base_dir: Arc<DirectoryHandle>,
     /// Its subdirectory `.jetsink`, for the files that are not records.
-    pub(in crate::sinks) state_dir: Arc<DirectoryHandle>,
-    pub(in crate::sinks) lock: Lock,
+    pub state_dir: Arc<DirectoryHandle>,
+    pub lock: Lock,
     /// The name of the stream.
-    pub(in crate::sinks) stream: String,
+    pub stream: String,
 }
 
 impl LockedDirectory {
     /// Creates the directory if it is missing, and takes its lock. Blocks.
-    pub(in crate::sinks) fn open(
-        path: &Path,
-        source: &SourceNames,
-        owner: &Owner,
-    ) -> Result<Self, OpenError> {
+    pub fn open(path: &Path, source: &SourceNames, owner: &Owner) -> Result<Self, OpenError> {
         let base_dir = DirectoryHandle::open_base(path)?;
         let (state_dir, is_created) = base_dir.open_or_create_subdirectory(STATE_DIRECTORY)?;
         if is_created {
@@ -110,27 +106,24 @@ impl LockedDirectory {
 
 /// Writes records to the files of one directory.
 #[derive(Debug)]
-pub(in crate::sinks) struct DiskSink<S> {
+pub struct DiskSink<S> {
     directory: OutputDirectory,
     base_dir: Arc<DirectoryHandle>,
     /// Whether a probe has written to the disk and nothing has failed since. Further probes then
     /// only check permissions and free space, so that an idle daemon writes nothing.
     is_known_writable: AtomicBool,
     notices: Arc<SinkNotices>,
-    pub(in crate::sinks) store: Arc<Mutex<S>>,
+    pub store: Arc<Mutex<S>>,
 }
 
 /// Reports which stream has fed the directory, and whether another pipeline owns it. Does not take
 /// the lock.
-pub(in crate::sinks) fn check_directory(
-    directory: &OutputDirectory,
-    source: &SourceNames,
-) -> DestinationCheck {
+pub fn check_directory(directory: &OutputDirectory, source: &SourceNames) -> DestinationCheck {
     check_directory_for(&directory.path, &Owner::new(source, directory))
 }
 
 /// As [`check_directory`], for any pipeline that wants to own the directory.
-pub(in crate::sinks) fn check_directory_for(path: &Path, owner: &Owner) -> DestinationCheck {
+pub fn check_directory_for(path: &Path, owner: &Owner) -> DestinationCheck {
     let past = match stream_created_at(path).filter(|_| !owner.would_take_over(path)) {
         Some(stream_created) => DestinationHistory::FedBy { stream_created },
         None => DestinationHistory::New,
@@ -145,7 +138,7 @@ pub(in crate::sinks) fn check_directory_for(path: &Path, owner: &Owner) -> Desti
 }
 
 /// Saves in the locked directory when its stream was created.
-pub(in crate::sinks) async fn save_stream(path: PathBuf, created: i64) {
+pub async fn save_stream(path: PathBuf, created: i64) {
     let saved = tokio::task::spawn_blocking(move || note_stream(&path, created)).await;
     if let Ok(Err(error)) = saved {
         tracing::warn!(%error, "jetsink cannot save which stream this directory belongs to; it still stores messages, and tries again at the next start");
@@ -153,7 +146,7 @@ pub(in crate::sinks) async fn save_stream(path: PathBuf, created: i64) {
 }
 
 /// Opens a sink on the blocking pool.
-pub(in crate::sinks) async fn open<S: Store>(
+pub async fn open<S: Store>(
     open: impl FnOnce() -> Result<DiskSink<S>, OpenError> + Send + 'static,
 ) -> Result<Arc<dyn Sink>, OpenError> {
     match tokio::task::spawn_blocking(open).await {
@@ -164,7 +157,7 @@ pub(in crate::sinks) async fn open<S: Store>(
 
 impl<S: Store> DiskSink<S> {
     /// Takes the lock of the directory, then opens the store. Blocks.
-    pub(in crate::sinks) fn new(
+    pub fn new(
         directory: OutputDirectory,
         source: &SourceNames,
         store: impl FnOnce(LockedDirectory) -> Result<S, FileFailure>,

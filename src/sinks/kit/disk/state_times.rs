@@ -10,7 +10,7 @@ use super::handle::DirectoryHandle;
 use super::name::STATE_DIRECTORY;
 
 /// Sets the times of the state files of an output directory to now.
-pub(crate) async fn refresh_state_times(directory: PathBuf) {
+pub async fn refresh_state_times(directory: PathBuf) {
     let refresh = move || -> Result<(), FileFailure> {
         let state_dir = DirectoryHandle::open_path(&directory)?.subdirectory(STATE_DIRECTORY)?;
         let names = state_dir.files()?;

@@ -5,18 +5,16 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
+use jetsink_message::envelope::SourceNames;
+use jetsink_sinks_contract::ReadBackError;
+
 use super::OutputDirectory;
 use super::lock::belongs_to_another;
-use crate::message::envelope::SourceNames;
-use crate::sinks::ReadBackError;
 
 impl OutputDirectory {
     /// Fails if the directory cannot be read or belongs to another pipeline. An audit of such a
     /// directory would report every message as missing.
-    pub(in crate::sinks) fn check_readable(
-        &self,
-        source: &SourceNames,
-    ) -> Result<(), ReadBackError> {
+    pub fn check_readable(&self, source: &SourceNames) -> Result<(), ReadBackError> {
         fs::read_dir(&self.path).map_err(|cause| cannot_read(&self.path, &cause))?;
         belongs_to_another(self, source).map_or(Ok(()), |refusal| {
             Err(ReadBackError::Refused(refusal.to_string()))
@@ -27,7 +25,7 @@ impl OutputDirectory {
 /// Calls `visit` for the directory and each directory below it, at any depth: `partition` may have
 /// changed. It skips hidden directories and the directories of other pipelines, and follows no link
 /// to a directory. Blocks.
-pub(in crate::sinks) fn each_directory(
+pub fn each_directory(
     directory: &OutputDirectory,
     source: &SourceNames,
     visit: &mut dyn FnMut(&Path) -> Result<(), ReadBackError>,
@@ -44,7 +42,7 @@ pub(in crate::sinks) fn each_directory(
 
 /// Calls `visit` for `root` and each visible directory below it. A directory for which `is_skipped`
 /// holds is left out with all that it contains. Blocks.
-pub(in crate::sinks) fn each_directory_unless(
+pub(crate) fn each_directory_unless(
     root: &Path,
     is_skipped: &dyn Fn(&Path) -> bool,
     visit: &mut dyn FnMut(&Path) -> Result<(), ReadBackError>,
@@ -67,7 +65,7 @@ pub(in crate::sinks) fn each_directory_unless(
 }
 
 /// Calls `visit` with the name of each visible file in a directory. Blocks.
-pub(in crate::sinks) fn each_file(
+pub fn each_file(
     directory: &Path,
     visit: &mut dyn FnMut(&str) -> Result<(), ReadBackError>,
 ) -> Result<(), ReadBackError> {
@@ -103,7 +101,7 @@ fn each_entry(
 }
 
 /// Turns the error "not found" into `None`.
-pub(in crate::sinks) fn unless_gone<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+pub fn unless_gone<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     match result {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         result => result.map(Some),
@@ -111,7 +109,7 @@ pub(in crate::sinks) fn unless_gone<T>(result: io::Result<T>) -> io::Result<Opti
 }
 
 /// The error for a file or directory that cannot be read.
-pub(in crate::sinks) fn cannot_read(path: &Path, cause: &io::Error) -> ReadBackError {
+pub fn cannot_read(path: &Path, cause: &io::Error) -> ReadBackError {
     let remedy = if cause.kind() == ErrorKind::PermissionDenied {
         "; run the command as the user of the daemon"
     } else {

@@ -6,14 +6,14 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use jetsink_delivery::LateResult;
+use jetsink_disposition::Fault;
+use jetsink_disposition::backpressure::Permit;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::call::{CallResults, Continuation};
 use super::summary::CallSummary;
-use crate::delivery::LateResult;
-use crate::disposition::Fault;
-use crate::disposition::backpressure::Permit;
 
 /// A request with one message moves to the background after this time, unless order must be kept.
 pub(super) const SINGLE_RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);

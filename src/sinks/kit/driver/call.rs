@@ -7,15 +7,14 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use jetsink_delivery::{BoxFuture, FaultContext, NewerWrites, Origin};
+use jetsink_disposition::{Fault, Quote};
+use jetsink_message::record::Record;
 use parking_lot::Mutex;
-
-use crate::delivery::{BoxFuture, FaultContext, NewerWrites, Origin};
-use crate::disposition::{Fault, Quote};
-use crate::message::record::Record;
 
 /// The messages that a sink must store, and the results that it reports for single messages. Those
 /// results count even if the call later times out.
-pub(in crate::sinks) struct Call<'a> {
+pub struct Call<'a> {
     positions: Range<usize>,
     messages: &'a [&'a Record],
     results: Mutex<CallResults>,
@@ -109,12 +108,12 @@ impl<'a> Call<'a> {
     }
 
     /// Returns the positions in the request of the messages to store. Never empty.
-    pub(in crate::sinks) fn positions(&self) -> Range<usize> {
+    pub fn positions(&self) -> Range<usize> {
         self.positions.clone()
     }
 
     /// Returns the messages at these positions.
-    pub(in crate::sinks) const fn messages(&self) -> &'a [&'a Record] {
+    pub const fn messages(&self) -> &'a [&'a Record] {
         self.messages
     }
 
@@ -122,7 +121,7 @@ impl<'a> Call<'a> {
     ///
     /// A fault here must be about this message alone, since it can count against the message. A
     /// fault that several messages share, such as a lost connection, is the result of the call.
-    pub(in crate::sinks) fn report(&self, position: usize, result: Result<(), Fault>) {
+    pub fn report(&self, position: usize, result: Result<(), Fault>) {
         if self.positions.contains(&position) {
             self.results.lock().individual.push((position, result));
         }
@@ -130,20 +129,20 @@ impl<'a> Call<'a> {
 
     /// Notes that the message at this position caused the fault which the call returns, and that
     /// the call stored nothing. The driver sends the other messages again.
-    pub(in crate::sinks) fn aborted_by(&self, position: usize) {
+    pub fn aborted_by(&self, position: usize) {
         self.results.lock().aborted_by =
             Some(position).filter(|position| self.positions.contains(position));
     }
 
     /// Notes that the call has failed at a lock, and that the next call will not wait long for one.
     /// jetsink then searches for the locked messages at once, and keeps its rate.
-    pub(in crate::sinks) fn note_lock_conflict(&self) {
+    pub fn note_lock_conflict(&self) {
         self.results.lock().has_lock_conflict = true;
     }
 
     /// Notes that the message at this position is refused only because its row is missing, which says
     /// nothing about the destination.
-    pub(in crate::sinks) fn note_missing_row(&self, position: usize) {
+    pub fn note_missing_row(&self, position: usize) {
         self.results
             .lock()
             .origins
@@ -152,7 +151,7 @@ impl<'a> Call<'a> {
 
     /// Notes that the call's message is refused only because it is a delete that has not found its
     /// document. The runner decides when that counts as done.
-    pub(in crate::sinks) fn note_absent(&self, newer_writes: NewerWrites) {
+    pub fn note_absent(&self, newer_writes: NewerWrites) {
         let origins = &mut self.results.lock().origins;
         origins.insert(self.positions.start, Origin::Absent(newer_writes));
     }
@@ -160,10 +159,8 @@ impl<'a> Call<'a> {
     /// Hands the rest of this call to a future, which the driver can move to the background if it
     /// is slow. `store` must then return `Ok`. `continuation` gets a new call to report to, with
     /// the same positions but without the messages.
-    pub(in crate::sinks) fn continue_with<Remainder>(
-        &self,
-        continuation: impl FnOnce(Call<'static>) -> Remainder,
-    ) where
+    pub fn continue_with<Remainder>(&self, continuation: impl FnOnce(Call<'static>) -> Remainder)
+    where
         Remainder: Future<Output = (Call<'static>, Result<(), Fault>)> + Send + 'static,
     {
         let remainder = continuation(Call::new(self.positions(), &[]));
@@ -172,19 +169,19 @@ impl<'a> Call<'a> {
 
     /// Records the destination's own error text for the call. The text is dropped if the call has
     /// several messages, since it could reveal one message in the dead letter of another.
-    pub(in crate::sinks) fn quote(&self, quote: Quote) {
+    pub fn quote(&self, quote: Quote) {
         if self.positions.len() == 1 {
             self.quote_for(self.positions.start, quote);
         }
     }
 
     /// Records the destination's own error text for one message.
-    pub(in crate::sinks) fn quote_for(&self, position: usize, quote: Quote) {
+    pub fn quote_for(&self, position: usize, quote: Quote) {
         self.results.lock().quotes.insert(position, quote);
     }
 
     /// Returns whether the sink has reported a failure of this message.
-    pub(in crate::sinks) fn has_failed(&self, position: usize) -> bool {
+    pub fn has_failed(&self, position: usize) -> bool {
         self.results
             .lock()
             .individual
@@ -192,12 +189,12 @@ impl<'a> Call<'a> {
             .any(|(reported, result)| *reported == position && result.is_err())
     }
 
-    pub(in crate::sinks) fn result_count(&self) -> usize {
+    pub fn result_count(&self) -> usize {
         self.results.lock().individual.len()
     }
 
     /// Takes back the faults that were reported after the first `count` results.
-    pub(in crate::sinks) fn take_faults_after(&self, count: usize) -> Vec<(usize, Fault)> {
+    pub fn take_faults_after(&self, count: usize) -> Vec<(usize, Fault)> {
         let results = &mut self.results.lock().individual;
         let later = results.extract_if(count.min(results.len()).., |(_, result)| result.is_err());
         later
@@ -206,7 +203,7 @@ impl<'a> Call<'a> {
     }
 
     /// Takes back what [`aborted_by`](Self::aborted_by) has noted.
-    pub(in crate::sinks) fn take_aborted_by(&self) -> Option<usize> {
+    pub fn take_aborted_by(&self) -> Option<usize> {
         self.results.lock().aborted_by.take()
     }
 

@@ -6,8 +6,6 @@ mod background;
 mod call;
 mod request;
 mod sending;
-#[cfg(feature = "testing")]
-pub(super) mod simulated;
 mod summary;
 #[cfg(test)]
 mod tests;
@@ -15,17 +13,17 @@ mod unstored;
 
 use std::sync::Arc;
 
-pub(in crate::sinks) use call::Call;
+use jetsink_delivery::{BoxFuture, Turn, WriteBatch, WriteReport};
+use jetsink_disposition::{Destination, Fault, Refusal};
+use jetsink_message::record::Record;
 
 use self::request::encode;
 use self::sending::RequestSender;
-use crate::delivery::{BoxFuture, Turn, WriteBatch, WriteReport};
-use crate::disposition::{Destination, Fault, Refusal};
-use crate::message::record::Record;
+pub use call::Call;
 
 /// Which messages of a batch share a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::sinks) enum Grouping {
+pub enum Grouping {
     /// Each message is a request.
     Message,
     /// The batch is one request, such as a transaction. The sink may continue past a refused
@@ -40,7 +38,7 @@ pub(in crate::sinks) enum Grouping {
 }
 
 /// The steps of a write that are specific to a sink.
-pub(in crate::sinks) trait Writer: Send + Sync {
+pub trait Writer: Send + Sync {
     /// Encoded messages.
     type Request: Send;
 
@@ -95,12 +93,8 @@ pub(in crate::sinks) trait Writer: Send + Sync {
     ) -> BoxFuture<'a, Result<(), Fault>>;
 }
 
-/// Implements [`Sink::write`](crate::delivery::Sink::write).
-pub(in crate::sinks) async fn write(
-    writer: &impl Writer,
-    batch: &WriteBatch,
-    turn: Turn,
-) -> WriteReport {
+/// Implements [`Sink::write`](jetsink_delivery::Sink::write).
+pub async fn write(writer: &impl Writer, batch: &WriteBatch, turn: Turn) -> WriteReport {
     batch.pacing().use_request_deadlines();
     let mut report = WriteReport::new(batch);
     let requests = encode(writer, batch, &mut report).await;

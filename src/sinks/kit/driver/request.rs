@@ -4,10 +4,11 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use jetsink_delivery::{BoxFuture, WriteBatch, WriteReport};
+use jetsink_disposition::Fault;
+use jetsink_message::record::Record;
+
 use super::{Call, Grouping, Writer};
-use crate::delivery::{BoxFuture, WriteBatch, WriteReport};
-use crate::disposition::Fault;
-use crate::message::record::Record;
 
 /// After this many bytes the encoder lets other tasks run.
 const BYTES_PER_YIELD: usize = 256 << 10;

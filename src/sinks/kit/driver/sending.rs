@@ -11,6 +11,9 @@ use std::ops::Range;
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
+use jetsink_delivery::{Origin, WriteBatch, WriteReport};
+use jetsink_disposition::backpressure::{CallRoute, DeferReason, Pacing, Permit};
+use jetsink_disposition::{Destination, Fault, RetryClass};
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -22,9 +25,6 @@ use super::request::{EncodedRequest, StorableRequest};
 use super::summary::CallSummary;
 use super::unstored::UnstoredByDestination;
 use super::{Grouping, Writer};
-use crate::delivery::{Origin, WriteBatch, WriteReport};
-use crate::disposition::backpressure::{CallRoute, DeferReason, Pacing, Permit};
-use crate::disposition::{Destination, Fault, RetryClass};
 
 /// After this many failed calls in a row the write ends: the destination is probably down.
 const MAX_CONSECUTIVE_FAILURES: usize = 8;

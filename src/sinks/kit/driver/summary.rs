@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use crate::disposition::Fault;
-use crate::disposition::backpressure::Feedback;
+use jetsink_disposition::Fault;
+use jetsink_disposition::backpressure::Feedback;
 
 /// The results of one call, counted.
 #[derive(Default)]

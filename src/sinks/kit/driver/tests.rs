@@ -1,14 +1,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::reason::ReasonCode;
+use jetsink_conformance::admit;
+use jetsink_delivery::{self as delivery, BatchOrder, Guarantee, Sink, SinkProfile, WriteOutcome};
+use jetsink_disposition::backpressure::{Isolation, Pacer, Pacing};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use super::*;
-use crate::base::reason::ReasonCode;
-use crate::delivery::{self, BatchOrder, Guarantee, Sink, SinkProfile, WriteOutcome};
-use crate::disposition::backpressure::{Isolation, Pacer, Pacing};
-use crate::testing::conformance::{admit, messages};
+use crate::conformance::messages;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 
+use jetsink_delivery::{WriteBatch, WriteReport};
+use jetsink_disposition::Destination;
+
 use super::Writer;
-use crate::delivery::{WriteBatch, WriteReport};
-use crate::disposition::Destination;
 
 /// The batch index of the first unstored message of each destination.
 #[derive(Debug, Default)]

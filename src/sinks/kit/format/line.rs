@@ -6,15 +6,14 @@ use std::io;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use jetsink_base::clock::Timestamp;
+use jetsink_message::envelope::Identity;
+use jetsink_message::record::spelling::{rebuild, resembles_envelope};
+use jetsink_sinks_contract::archive::{ArchiveVisitor, ArchivedBody, ArchivedRecord};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 use sha2::{Digest as _, Sha256};
-
-use super::{ArchiveVisitor, ArchivedBody, ArchivedRecord};
-use crate::base::clock::Timestamp;
-use crate::message::envelope::Identity;
-use crate::message::record::spelling::{rebuild, resembles_envelope};
 
 /// The fields of a record that a restore needs.
 #[derive(Deserialize)]
@@ -112,19 +111,19 @@ impl<'a> PayloadEnvelope<'a> {
             _ => return None,
         };
         let mut checksum = Vec::with_capacity(self.description.sha256.len());
-        crate::base::json::write_hex(&Sha256::digest(&*body), &mut checksum);
+        jetsink_base::json::write_hex(&Sha256::digest(&*body), &mut checksum);
         (checksum == self.description.sha256.as_bytes()).then_some(body)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use jetsink_message::envelope::Envelope;
+    use jetsink_message::record::{PayloadMode, Record, RecordContent, RecordEncoder};
     use proptest::prelude::*;
 
     use super::*;
-    use crate::message::envelope::Envelope;
-    use crate::message::record::{PayloadMode, Record, RecordContent, RecordEncoder};
-    use crate::testing::conformance::message;
+    use crate::conformance::message;
 
     /// Asserts that each record has this payload.
     struct Expected<'a>(ArchivedBody<'a>);

@@ -1,25 +1,28 @@
 //! Finds and reads the files of a local archive, for `jetsink restore`.
 
 use std::fs::{self, File};
-use std::io::{self};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::stream_name::WithStreamName;
-use super::{
-    ArchiveScope, ArchiveVisitor, FileContent, FileEncoding, FileFormat, TEXT_IS_NOT_READ, is_text,
-    refuse_iceberg,
+use jetsink_delivery::BoxFuture;
+use jetsink_message::envelope::SourceNames;
+use jetsink_sinks_contract::ReadBackError;
+use jetsink_sinks_contract::archive::{
+    ArchiveReader, ArchiveScope, ArchiveVisitor, require_whole_records,
 };
-use crate::message::envelope::SourceNames;
-use crate::sinks::ReadBackError;
-use crate::sinks::kit::disk::OutputDirectory;
-use crate::sinks::kit::disk::segment_names::{EXTENSIONS, OPEN, stems};
-use crate::sinks::kit::disk::walk::{
+use tokio::task::block_in_place;
+
+use super::stream_name::WithStreamName;
+use super::{FileContent, FileEncoding, FileFormat, TEXT_IS_NOT_READ, is_text, refuse_iceberg};
+use crate::disk::OutputDirectory;
+use crate::disk::segment_names::{EXTENSIONS, OPEN, stems};
+use crate::disk::walk::{
     cannot_read, each_directory, each_directory_unless, each_file, unless_gone,
 };
 
 /// The location of the files to restore from.
-pub(in crate::sinks) enum LocalArchive {
+pub enum LocalArchive {
     File(PathBuf, FileFormat),
     /// A directory with all that is below it.
     Tree(PathBuf),
@@ -29,7 +32,7 @@ pub(in crate::sinks) enum LocalArchive {
 
 impl LocalArchive {
     /// Returns the archive at a path, which is a directory or a file of records.
-    pub(in crate::sinks) fn at(path: PathBuf) -> Result<Self, ReadBackError> {
+    pub fn at(path: PathBuf) -> Result<Self, ReadBackError> {
         let metadata = fs::metadata(&path).map_err(|cause| cannot_read(&path, &cause))?;
         if metadata.is_dir() {
             return Ok(Self::Tree(path));
@@ -51,7 +54,7 @@ impl LocalArchive {
         Ok(Self::File(path, format))
     }
 
-    pub(in crate::sinks) fn of_pipeline(
+    pub(crate) fn of_pipeline(
         directory: OutputDirectory,
         source: &SourceNames,
     ) -> Result<Self, ReadBackError> {
@@ -61,7 +64,7 @@ impl LocalArchive {
     }
 
     /// Reports all records to the visitor. Blocks.
-    pub(in crate::sinks) fn read(
+    pub(crate) fn read(
         &self,
         scope: &ArchiveScope,
         visitor: &mut dyn ArchiveVisitor,
@@ -188,4 +191,23 @@ fn read_file(
     }
     format.read_records(FileContent::File { file, is_open }, &location, visitor)?;
     Ok(true)
+}
+
+impl ArchiveReader for LocalArchive {
+    fn read<'a>(
+        &'a self,
+        scope: &'a ArchiveScope,
+        visitor: &'a mut dyn ArchiveVisitor,
+    ) -> BoxFuture<'a, Result<(), ReadBackError>> {
+        Box::pin(async move { block_in_place(|| self.read(scope, visitor)) })
+    }
+}
+
+/// What a pipeline has written into its directory.
+pub fn archive_of_directory(
+    directory: OutputDirectory,
+    source: &SourceNames,
+) -> Result<Box<dyn ArchiveReader>, ReadBackError> {
+    require_whole_records(directory.record)?;
+    Ok(Box::new(LocalArchive::of_pipeline(directory, source)?))
 }

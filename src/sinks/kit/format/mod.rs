@@ -6,10 +6,9 @@
 
 mod line;
 mod local_archive;
-pub(in crate::sinks) mod ndjson;
-#[cfg(feature = "object_store")]
+pub mod ndjson;
+#[cfg(feature = "parquet")]
 mod parquet;
-mod records;
 mod stream_name;
 
 use std::fs::File;
@@ -17,15 +16,15 @@ use std::io::{self, Read};
 
 use flate2::read::MultiGzDecoder;
 
-pub(in crate::sinks) use self::local_archive::LocalArchive;
-pub(crate) use self::records::{ArchiveScope, ArchiveVisitor, ArchivedBody, ArchivedRecord};
-#[cfg(feature = "object_store")]
-use crate::message::envelope::Identity;
-use crate::sinks::ReadBackError;
+pub use self::local_archive::{LocalArchive, archive_of_directory};
+#[cfg(feature = "parquet")]
+use jetsink_message::envelope::Identity;
+use jetsink_sinks_contract::ReadBackError;
+use jetsink_sinks_contract::archive::ArchiveVisitor;
 
 /// The compression of an NDJSON file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::sinks) enum FileEncoding {
+pub enum FileEncoding {
     Plain,
     Gzip,
     Zstd,
@@ -40,10 +39,7 @@ impl FileEncoding {
             .unwrap_or((file_name, Self::Plain))
     }
 
-    pub(in crate::sinks) fn decoder<'a>(
-        self,
-        data: impl Read + 'a,
-    ) -> io::Result<Box<dyn Read + 'a>> {
+    pub(crate) fn decoder<'a>(self, data: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
         Ok(match self {
             Self::Plain => Box::new(data),
             Self::Gzip => Box::new(MultiGzDecoder::new(data)),
@@ -54,30 +50,30 @@ impl FileEncoding {
 
 /// The formats that hold records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::sinks) enum FileFormat {
+pub enum FileFormat {
     Ndjson(FileEncoding),
     Parquet,
 }
 
 /// The content of a file or an object.
-pub(in crate::sinks) enum FileContent {
-    #[cfg(feature = "object_store")]
+pub enum FileContent {
+    #[cfg(feature = "parquet")]
     Memory(bytes::Bytes),
     /// A file. Its last line can be incomplete while a daemon has it open.
     File { file: File, is_open: bool },
 }
 
 /// A message in an object.
-#[cfg(feature = "object_store")]
+#[cfg(feature = "parquet")]
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::sinks) struct ObjectEntry {
-    pub(in crate::sinks) identity: Identity,
-    pub(in crate::sinks) subject: String,
+pub struct ObjectEntry {
+    pub identity: Identity,
+    pub subject: String,
 }
 
 impl FileFormat {
     /// The format of a name with one of the extensions that jetsink gives to batches.
-    pub(in crate::sinks) fn of_batch(file_name: &str) -> Option<Self> {
+    pub fn of_batch(file_name: &str) -> Option<Self> {
         let (stem, encoding) = FileEncoding::split(file_name);
         match stem.rsplit_once('.')?.1 {
             "ndjson" => Some(Self::Ndjson(encoding)),
@@ -89,7 +85,7 @@ impl FileFormat {
     /// The format of any file that is found in an archive. Most files that end in `.json` have no
     /// records, so only those count that have a 20-digit sequence in their name, as the files sink
     /// writes them.
-    pub(in crate::sinks) fn of(file_name: &str) -> Option<Self> {
+    pub fn of(file_name: &str) -> Option<Self> {
         let (stem, encoding) = FileEncoding::split(file_name);
         let (stem, extension) = stem.rsplit_once('.')?;
         let has_sequence = |part: &str| part.len() == 20 && part.parse::<u64>().is_ok();
@@ -102,7 +98,7 @@ impl FileFormat {
 
     /// Passes each record to the visitor, and then reports any damage. That report names the file
     /// as `location`. Blocks.
-    pub(in crate::sinks) fn read_records(
+    pub fn read_records(
         self,
         data: FileContent,
         location: &str,
@@ -117,15 +113,15 @@ impl FileFormat {
                 damage.has_torn_end &= !is_open;
                 damage.describe()
             }
-            #[cfg(feature = "object_store")]
+            #[cfg(feature = "parquet")]
             (Self::Ndjson(encoding), FileContent::Memory(bytes)) => {
                 ndjson::scan_lines(&*bytes, encoding, &mut record)?.describe()
             }
-            #[cfg(feature = "object_store")]
+            #[cfg(feature = "parquet")]
             (Self::Parquet, FileContent::Memory(bytes)) => parquet::records(bytes, visitor)?,
-            #[cfg(feature = "object_store")]
+            #[cfg(feature = "parquet")]
             (Self::Parquet, FileContent::File { file, .. }) => parquet::records(file, visitor)?,
-            #[cfg(not(feature = "object_store"))]
+            #[cfg(not(feature = "parquet"))]
             (Self::Parquet, _) => {
                 Some("was not read: Parquet needs a build with the feature object_store".to_owned())
             }
@@ -138,8 +134,8 @@ impl FileFormat {
 
     /// Returns the identities of the readable messages of `stream`, and a description of any
     /// damage, such as "ends with an incomplete line". Blocks.
-    #[cfg(feature = "object_store")]
-    pub(in crate::sinks) fn read_identities(
+    #[cfg(feature = "parquet")]
+    pub fn read_identities(
         self,
         bytes: bytes::Bytes,
         stream: &str,
@@ -159,11 +155,8 @@ impl FileFormat {
     }
 
     /// Returns the identity and subject of every message. Any damage is an error. Blocks.
-    #[cfg(feature = "object_store")]
-    pub(in crate::sinks) fn read_entries(
-        self,
-        bytes: bytes::Bytes,
-    ) -> Result<Vec<ObjectEntry>, String> {
+    #[cfg(feature = "parquet")]
+    pub fn read_entries(self, bytes: bytes::Bytes) -> Result<Vec<ObjectEntry>, String> {
         match self {
             Self::Ndjson(encoding) => {
                 let (entries, damage) =
@@ -177,24 +170,23 @@ impl FileFormat {
     }
 }
 
-#[cfg(feature = "object_store")]
+#[cfg(feature = "parquet")]
 fn unreadable(error: &dyn std::error::Error) -> String {
     format!("cannot be read: {error}")
 }
 
 /// Why a file that jetsink has written with `record = "raw"` is not read, as the end of a sentence.
-pub(in crate::sinks) const TEXT_IS_NOT_READ: &str =
-    "is not read: text files have no sequences, subjects or headers";
+pub const TEXT_IS_NOT_READ: &str = "is not read: text files have no sequences, subjects or headers";
 
 /// Whether a name is that of a text file, compressed or not.
-pub(in crate::sinks) fn is_text(file_name: &str) -> bool {
+pub fn is_text(file_name: &str) -> bool {
     let (stem, _) = FileEncoding::split(file_name);
     stem.trim_end_matches(".open").ends_with(".txt")
 }
 
 /// Fails if the name is that of Iceberg metadata. An Iceberg table cannot be restored file by file,
 /// because some of its data files were replaced or never committed.
-pub(in crate::sinks) fn refuse_iceberg(file_name: &str) -> Result<(), ReadBackError> {
+pub fn refuse_iceberg(file_name: &str) -> Result<(), ReadBackError> {
     if file_name.ends_with(".metadata.json") || file_name.ends_with(".metadata.json.gz") {
         return Err(ReadBackError::Refused(
             "this location has an Iceberg table, which is not an archive and cannot be restored"

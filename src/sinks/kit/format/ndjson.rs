@@ -5,14 +5,14 @@ use std::borrow::Cow;
 use std::io::{self, BufRead as _, BufReader, Read};
 
 use encoding_rs::{Encoding, UTF_8};
+use jetsink_base::clock::Timestamp;
+use jetsink_message::envelope::Identity;
 use serde::Deserialize;
 
 use super::FileEncoding;
-use crate::base::clock::Timestamp;
-use crate::message::envelope::Identity;
 
 /// The size of the largest batch. No line that jetsink writes is longer.
-pub(in crate::sinks) const MAX_LINE_BYTES: u64 = 256 << 20;
+pub const MAX_LINE_BYTES: u64 = 256 << 20;
 const BUFFER_BYTES: usize = 256 << 10;
 
 /// The fields by which a full record names its message.
@@ -26,7 +26,7 @@ struct IdentityFields<'a> {
 }
 
 /// The fields by which the object_store sink recognizes a message.
-#[cfg(feature = "object_store")]
+#[cfg(feature = "parquet")]
 #[derive(Deserialize)]
 struct EntryFields<'a> {
     stream_sequence: u64,
@@ -35,7 +35,7 @@ struct EntryFields<'a> {
 }
 
 /// Returns the identity and subject of each record, and the damage that the scan found. Blocks.
-#[cfg(feature = "object_store")]
+#[cfg(feature = "parquet")]
 pub(super) fn entries(
     data: impl Read,
     encoding: FileEncoding,
@@ -59,7 +59,7 @@ pub(super) fn entries(
 }
 
 /// The stream and the message of a full record; `None` for any other text.
-pub(in crate::sinks) fn identity_of(record: &[u8]) -> Option<(Cow<'_, str>, Identity)> {
+pub fn identity_of(record: &[u8]) -> Option<(Cow<'_, str>, Identity)> {
     let text = std::str::from_utf8(record).ok()?;
     let fields: IdentityFields<'_> = serde_json::from_str(text).ok()?;
     let identity = Identity {
@@ -71,13 +71,13 @@ pub(in crate::sinks) fn identity_of(record: &[u8]) -> Option<(Cow<'_, str>, Iden
 
 /// The content that a scan could not read as records.
 #[derive(Debug, Default)]
-pub(in crate::sinks) struct Damage {
+pub struct Damage {
     /// How many complete lines are not records.
     invalid_lines: u64,
     /// The number of the first of them, from 1.
     first_invalid: u64,
     /// The last line has no line break and is not a record.
-    pub(in crate::sinks) has_torn_end: bool,
+    pub has_torn_end: bool,
     /// An editor or a shell has converted the file, so none of its lines is a record.
     is_utf16: bool,
     /// Why the rest could not be decompressed.
@@ -86,14 +86,14 @@ pub(in crate::sinks) struct Damage {
 
 impl Damage {
     /// Whether an incomplete last line is the only damage.
-    pub(in crate::sinks) const fn is_only_a_torn_end(&self) -> bool {
+    pub const fn is_only_a_torn_end(&self) -> bool {
         let has_other_damage =
             self.invalid_lines > 0 || self.is_utf16 || self.decompression_error.is_some();
         self.has_torn_end && !has_other_damage
     }
 
     /// The damage as the end of a sentence about the file; `None` if there is none.
-    pub(in crate::sinks) fn describe(&self) -> Option<String> {
+    pub fn describe(&self) -> Option<String> {
         if self.is_utf16 {
             return Some("is in UTF-16, and must be saved as UTF-8".to_owned());
         }
@@ -113,7 +113,7 @@ impl Damage {
 ///
 /// # Errors
 /// The operating system cannot read the data. Corrupt data is not an error.
-pub(in crate::sinks) fn scan(
+pub fn scan(
     data: impl Read,
     encoding: FileEncoding,
     stream: &str,
@@ -135,7 +135,7 @@ pub(in crate::sinks) fn scan(
 ///
 /// # Errors
 /// The operating system cannot read the data, or `visit` fails.
-pub(in crate::sinks) fn scan_lines(
+pub(crate) fn scan_lines(
     data: impl Read,
     encoding: FileEncoding,
     mut visit: impl FnMut(&[u8]) -> io::Result<bool>,

@@ -6,14 +6,15 @@ use std::io;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use jetsink_base::clock::Timestamp;
+use jetsink_message::envelope::Identity;
+use jetsink_sinks_contract::archive::{ArchiveVisitor, ArchivedBody, ArchivedRecord};
 use parquet::column::reader::ColumnReaderImpl;
 use parquet::data_type::{ByteArray, ByteArrayType, DataType, Int64Type};
 use parquet::errors::ParquetError;
 use parquet::file::reader::{ChunkReader, FileReader as _, RowGroupReader, SerializedFileReader};
 
-use super::{ArchiveVisitor, ArchivedBody, ArchivedRecord, ObjectEntry, unreadable};
-use crate::base::clock::Timestamp;
-use crate::message::envelope::Identity;
+use super::{ObjectEntry, unreadable};
 
 /// Rows that are decoded at once. They keep their pages in memory, and a payload can be large.
 const BATCH_ROWS: usize = 32;

@@ -4,8 +4,9 @@
 use std::io;
 use std::path::Path;
 
-use super::{ArchiveVisitor, ArchivedRecord};
-use crate::sinks::kit::disk::stream_of_objects;
+use jetsink_sinks_contract::archive::{ArchiveVisitor, ArchivedRecord};
+
+use crate::disk::stream_of_objects;
 
 /// Passes records on, and adds a stream to those that name none.
 pub(super) struct WithStreamName<'a> {

@@ -3,6 +3,13 @@
 mod request;
 
 use async_trait::async_trait;
+use jetsink_disposition::Fault;
+use jetsink_sinks_contract::sql::failure::SqlFailure;
+use jetsink_sinks_table::ledger::{
+    Execution, FailureCause, LEDGER_LOCK_TIMEOUT, LedgerConnection, SavepointFailure, Statement,
+    TableDescription, TextRows,
+};
+use jetsink_sinks_table::{Dialect, TableLayout, qualified, unfit_table};
 use mysql_async::Error;
 
 use self::request::{NumericPlaceholders, Request};
@@ -12,13 +19,6 @@ use super::error::{Classifier, Failure, NO_SUCH_TABLE, Verdict, code_of, is_deni
 use super::schema::{Schema, definition};
 use super::session::{STATEMENT_BYTES, set_lock_timeout};
 use super::{MysqlSettings, grants, time_zone};
-use crate::disposition::Fault;
-use crate::sinks::table::ledger::{
-    Execution, FailureCause, LEDGER_LOCK_TIMEOUT, LedgerConnection, SavepointFailure, Statement,
-    TableDescription, TextRows,
-};
-use crate::sinks::table::sql_failure::SqlFailure;
-use crate::sinks::table::{Dialect, TableLayout, qualified, unfit_table};
 
 pub(super) struct MysqlLedger {
     connection: Connection,

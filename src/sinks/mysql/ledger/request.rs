@@ -3,14 +3,14 @@
 
 use std::collections::BTreeSet;
 
+use jetsink_disposition::{Fault, Refusal};
+use jetsink_sinks_table::ColumnValue;
+use jetsink_sinks_table::ledger::{Execution, Parameter, Statement};
 use mysql_async::prelude::Queryable as _;
 use mysql_async::{Conn, Error};
 
-use crate::disposition::{Fault, Refusal};
-use crate::sinks::mysql::error::Verdict;
-use crate::sinks::mysql::literal::{Spelling, write_quoted};
-use crate::sinks::table::ColumnValue;
-use crate::sinks::table::ledger::{Execution, Parameter, Statement};
+use crate::error::Verdict;
+use crate::literal::{Spelling, write_quoted};
 
 #[derive(Default)]
 pub(super) struct Request {

@@ -6,6 +6,13 @@ mod optimistic;
 use std::ops::Range;
 use std::sync::Arc;
 
+use jetsink_disposition::Fault;
+use jetsink_sinks_contract::sql::failure::SqlFailure;
+use jetsink_sinks_table::locks::LOCK_TIMEOUT;
+use jetsink_sinks_table::optimistic::Distance;
+use jetsink_sinks_table::{
+    BatchRows, IntegerRows, Literals, RefusalSearch, RowVersion, StoredMessage, lifecycle,
+};
 use mysql_async::prelude::Queryable as _;
 
 use self::optimistic::Request;
@@ -17,13 +24,6 @@ use super::error::{Classifier, Failure, Verdict};
 use super::insert::{Insert, Tuples};
 use super::requirements::Inspection;
 use super::schema::definition;
-use crate::disposition::Fault;
-use crate::sinks::table::locks::LOCK_TIMEOUT;
-use crate::sinks::table::optimistic::Distance;
-use crate::sinks::table::sql_failure::SqlFailure;
-use crate::sinks::table::{
-    BatchRows, IntegerRows, Literals, RefusalSearch, RowVersion, StoredMessage, lifecycle,
-};
 
 /// The usual size of a statement. A larger statement costs more to repeat after a refused row.
 pub(super) const STATEMENT_BYTES: usize = 256 << 10;

@@ -1,15 +1,15 @@
 //! Inserts optimistically at a distant server. One request has several statements, and the server
 //! runs none of them after a failed one.
 
+use jetsink_sinks_table::optimistic::{Chain, CommitFailure, Insertion, OptimisticSession};
 use mysql_async::Error;
 use mysql_async::prelude::Queryable as _;
 use tokio::task::yield_now;
 
 use super::{Ending, STATEMENT_BYTES, Session};
-use crate::sinks::mysql::connect::{fits_packet, result_sets};
-use crate::sinks::mysql::insert::{Insert, Tuples};
-use crate::sinks::mysql::schema::definition;
-use crate::sinks::table::optimistic::{Chain, CommitFailure, Insertion, OptimisticSession};
+use crate::connect::{fits_packet, result_sets};
+use crate::insert::{Insert, Tuples};
+use crate::schema::definition;
 
 /// Room for the rows of a batch with the default `delivery.batch_bytes`.
 const REQUEST_BYTES: usize = 12 << 20;

@@ -6,6 +6,8 @@ use std::sync::Arc;
 
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt as _, TryStreamExt as _};
+use jetsink_delivery::BoxFuture;
+use jetsink_sinks_kit::disk::{DirectoryHandle, FileFailure};
 use object_store::path::Path;
 use object_store::{
     Attributes, CopyOptions, Error, Extensions, GetOptions, GetRange, GetResult, GetResultPayload,
@@ -18,17 +20,15 @@ use tokio_util::io::ReaderStream;
 
 use super::listing::{Listing, object_meta};
 use super::{DirectoryWriter, blocking, split};
-use crate::delivery::BoxFuture;
-use crate::sinks::kit::disk::{DirectoryHandle, FileFailure};
 
 const READ_CHUNK_BYTES: usize = 256 << 10;
 
 /// A client that only reads. Files are written by the [`DirectoryWriter`], which has the lock.
 #[derive(Debug)]
-pub(in crate::sinks::object_store) struct DirectoryClient {
-    pub(in crate::sinks::object_store) base_dir: Arc<DirectoryHandle>,
+pub(crate) struct DirectoryClient {
+    pub(crate) base_dir: Arc<DirectoryHandle>,
     /// `None` for a check, an audit or a restore.
-    pub(in crate::sinks::object_store) writer: Option<Arc<DirectoryWriter>>,
+    pub(crate) writer: Option<Arc<DirectoryWriter>>,
 }
 
 // The lifetimes are those that `async_trait` gives the methods.

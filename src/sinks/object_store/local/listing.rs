@@ -6,13 +6,13 @@ use std::os::unix::fs::MetadataExt as _;
 use std::sync::Arc;
 
 use chrono::DateTime;
+use jetsink_sinks_kit::disk::walk::unless_gone;
+use jetsink_sinks_kit::disk::{DirectoryHandle, FileFailure, STATE_DIRECTORY};
 use object_store::ObjectMeta;
 use object_store::path::Path;
 use rustix::io::Errno;
 
 use super::sync_names;
-use crate::sinks::kit::disk::walk::unless_gone;
-use crate::sinks::kit::disk::{DirectoryHandle, FileFailure, STATE_DIRECTORY};
 
 /// A listing in progress.
 pub(super) struct Listing {

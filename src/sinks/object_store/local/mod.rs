@@ -17,9 +17,10 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use jetsink_sinks_kit::disk::{DirectoryHandle, FileFailure, with_parents};
+
 pub(super) use self::client::DirectoryClient;
 pub(super) use self::writer::DirectoryWriter;
-use crate::sinks::kit::disk::{DirectoryHandle, FileFailure, with_parents};
 
 /// Runs `work` on the blocking pool. It finishes even if the caller stops waiting.
 async fn blocking<T: Send + 'static>(

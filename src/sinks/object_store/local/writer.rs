@@ -7,21 +7,21 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use jetsink_message::envelope::SourceNames;
+use jetsink_sinks_contract::OpenError;
+use jetsink_sinks_kit::disk::{
+    DirectoryHandle, FailureProbe, FileFailure, LockedDirectory, Owner, looks_writable,
+    temporary_name,
+};
 use object_store::PutPayload;
 use object_store::path::Path as ObjectPath;
 use tokio::sync::Mutex;
 
 use super::{blocking, split, sync_names};
-use crate::message::envelope::SourceNames;
-use crate::sinks::OpenError;
-use crate::sinks::kit::disk::{
-    DirectoryHandle, FailureProbe, FileFailure, LockedDirectory, Owner, looks_writable,
-    temporary_name,
-};
 
 /// The only writer of a directory.
 #[derive(Debug)]
-pub(in crate::sinks::object_store) struct DirectoryWriter {
+pub(crate) struct DirectoryWriter {
     directory: Arc<LockedDirectory>,
     /// Held for each rename, listing and probe. A rename continues if its write is aborted, and
     /// the retry would store the messages again if its listing did not wait for that rename.
@@ -40,7 +40,7 @@ struct StagedFile {
 
 impl DirectoryWriter {
     /// Takes the lock, and removes the unfinished files of an earlier process. Blocks.
-    pub(in crate::sinks::object_store) fn open(
+    pub(crate) fn open(
         path: &Path,
         source: &SourceNames,
         owner: &Owner,
@@ -55,12 +55,12 @@ impl DirectoryWriter {
         })
     }
 
-    pub(in crate::sinks::object_store) fn base_dir(&self) -> &Arc<DirectoryHandle> {
+    pub(crate) fn base_dir(&self) -> &Arc<DirectoryHandle> {
         &self.directory.base_dir
     }
 
     /// Creates a file that survives a power cut.
-    pub(in crate::sinks::object_store) async fn put(
+    pub(crate) async fn put(
         &self,
         object: &ObjectPath,
         content: PutPayload,
@@ -79,7 +79,7 @@ impl DirectoryWriter {
     }
 
     /// Tests whether the disk would now take the files that have failed.
-    pub(in crate::sinks::object_store) async fn probe(&self) -> Result<(), FileFailure> {
+    pub(crate) async fn probe(&self) -> Result<(), FileFailure> {
         let bytes = self.probe_bytes.load(Ordering::Relaxed);
         let directory = Arc::clone(&self.directory);
         self.in_turn(move || {

@@ -9,6 +9,14 @@ use std::collections::BTreeMap;
 
 use async_trait::async_trait;
 use futures_util::FutureExt as _;
+use jetsink_diagnostics::Finding;
+use jetsink_disposition::{Fault, Refusal};
+use jetsink_sinks_contract::sql::failure::SqlFailure;
+use jetsink_sinks_table::ledger::{
+    Execution, FailureCause, LEDGER_LOCK_TIMEOUT, LedgerConnection, SavepointFailure, Statement,
+    TableDescription, TextRows,
+};
+use jetsink_sinks_table::{ColumnValue, Dialect, TableLayout, qualified, unfit_table};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Error};
@@ -24,14 +32,6 @@ use super::query::{query, rows};
 use super::schema::{Schema, version_query};
 use super::session::{SET_UP, set_lock_timeout};
 use super::{MAX_NAME_COLLISIONS, PostgresSettings};
-use crate::diagnostics::Finding;
-use crate::disposition::{Fault, Refusal};
-use crate::sinks::table::ledger::{
-    Execution, FailureCause, LEDGER_LOCK_TIMEOUT, LedgerConnection, SavepointFailure, Statement,
-    TableDescription, TextRows,
-};
-use crate::sinks::table::sql_failure::SqlFailure;
-use crate::sinks::table::{ColumnValue, Dialect, TableLayout, qualified, unfit_table};
 
 /// A stricter isolation would hide the entries that the previous holder of the lock has added. The
 /// timeout frees the ledger if this process freezes.

@@ -4,10 +4,10 @@ use std::error::Error;
 use std::fmt;
 
 use bytes::BytesMut;
+use jetsink_sinks_table::ColumnValue;
 use tokio_postgres::types::{Format, IsNull, Kind, ToSql, Type, to_sql_checked};
 
-use crate::sinks::postgres::copy_text::input_text;
-use crate::sinks::table::ColumnValue;
+use crate::copy_text::input_text;
 
 /// A value that is bound as text, so that the server reads it as `COPY` would.
 pub(super) struct TextParameter<'a>(pub(super) &'a ColumnValue<'a>);

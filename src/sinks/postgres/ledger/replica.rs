@@ -1,19 +1,19 @@
 //! The setting `replica`: the replication role, the query for what that role turns off, and the
 //! texts that differ for a copy.
 
+use jetsink_diagnostics::{Code, Finding};
+use jetsink_disposition::{Fault, Refusal};
+use jetsink_sinks_contract::sql::features::TableFeature::{
+    Ancestor, Filling, Grant, Inheritable, Name, Required, Router, View,
+};
+use jetsink_sinks_table::ledger::{Execution, SavepointFailure};
+use jetsink_sinks_table::{TableLayout, qualified};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Error};
 
 use super::{from_sequences, own_fault};
-use crate::diagnostics::{Code, Finding};
-use crate::disposition::{Fault, Refusal};
-use crate::sinks::postgres::copy_text::text_literal;
-use crate::sinks::postgres::query::{Responses, rows};
-use crate::sinks::table::features::TableFeature::{
-    Ancestor, Filling, Grant, Inheritable, Name, Required, Router, View,
-};
-use crate::sinks::table::ledger::{Execution, SavepointFailure};
-use crate::sinks::table::{TableLayout, qualified};
+use crate::copy_text::text_literal;
+use crate::query::{Responses, rows};
 
 /// Sets the role until the transaction ends, so a pooler passes it on to nobody. A user who has the
 /// role by default needs no privilege.
@@ -101,7 +101,7 @@ fn unreadable_parameter(context: &str) -> Option<usize> {
 
 /// A trigger counts as routing if other tables inherit from its table, or if its function inserts
 /// rows and only returns NULL.
-pub(in crate::sinks::postgres) fn select_features(name: &str) -> String {
+pub(crate) fn select_features(name: &str) -> String {
     let table = select_oid(name);
     let triggers = format!("FROM pg_trigger WHERE tgrelid = {table} AND NOT tgisinternal");
     let before_insert = format!("{triggers} AND tgtype & {BEFORE_INSERT} = {BEFORE_INSERT}");

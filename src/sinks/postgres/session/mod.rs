@@ -15,6 +15,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::SinkExt as _;
 use futures_util::future::join;
+use jetsink_disposition::Fault;
+use jetsink_sinks_contract::sql::failure::SqlFailure;
+use jetsink_sinks_table::lifecycle::{self, TableInspector as _};
+use jetsink_sinks_table::locks::LOCK_TIMEOUT;
+use jetsink_sinks_table::optimistic::Distance;
+use jetsink_sinks_table::{
+    BatchRows, IntegerRows, Literals, Lookup, RowConverter, RowVersion, StoredMessage, qualified,
+};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Error};
 use tokio_util::task::AbortOnDropHandle;
@@ -33,14 +41,6 @@ use super::schema::version_query;
 use super::screen::screen;
 use super::stage::{NUMBER_COLUMNS, Stage, version_conflict_query};
 use super::types::max_length;
-use crate::disposition::Fault;
-use crate::sinks::table::lifecycle::{self, TableInspector as _};
-use crate::sinks::table::locks::LOCK_TIMEOUT;
-use crate::sinks::table::optimistic::Distance;
-use crate::sinks::table::sql_failure::SqlFailure;
-use crate::sinks::table::{
-    BatchRows, IntegerRows, Literals, Lookup, RowConverter, RowVersion, StoredMessage, qualified,
-};
 
 /// The smallest batch for a search method. It is cheaper to split a smaller batch around its bad
 /// message.

@@ -5,16 +5,16 @@ use std::pin::pin;
 
 use futures_util::future::join;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use jetsink_sinks_table::optimistic::{Chain, CommitFailure, Insertion, OptimisticSession};
 use tokio::task::yield_now;
 use tokio_postgres::Error;
 use tokio_postgres::error::Severity;
 use tokio_postgres::types::Type;
 
 use super::{InsertMethod, Session};
-use crate::sinks::postgres::array_insert::{ArrayInsert, TextArray, next_arrays};
-use crate::sinks::postgres::error::Failure;
-use crate::sinks::postgres::query::{Responses, query};
-use crate::sinks::table::optimistic::{Chain, CommitFailure, Insertion, OptimisticSession};
+use crate::array_insert::{ArrayInsert, TextArray, next_arrays};
+use crate::error::Failure;
+use crate::query::{Responses, query};
 
 /// Commits with other requests behind it. A `COMMIT` that fails leaves the session outside a
 /// transaction, and a pooler would then pass it on in the middle of those requests. So the deferred

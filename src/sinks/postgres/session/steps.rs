@@ -1,28 +1,28 @@
 //! Runs the steps of [`InsertMethod::InParts`]. Each step is a transaction, whose results must
 //! survive the failure of a later step.
 
+use jetsink_disposition::Fault;
+use jetsink_sinks_table::BatchRows;
 use tokio_postgres::Error;
 
 use super::{Abort, InsertMethod, Session};
-use crate::disposition::Fault;
-use crate::sinks::postgres::copy_text::Lines;
-use crate::sinks::postgres::error::Failure;
-use crate::sinks::postgres::parts::{Parts, Step};
-use crate::sinks::postgres::query::{Responses, query};
-use crate::sinks::table::BatchRows;
+use crate::copy_text::Lines;
+use crate::error::Failure;
+use crate::parts::{Parts, Step};
+use crate::query::{Responses, query};
 
 /// What a write has achieved so far, whatever fails later.
-pub(in crate::sinks::postgres) struct Progress<'a> {
+pub(crate) struct Progress<'a> {
     /// Takes the position of a message that is left out, and the reason.
     report: &'a (dyn Fn(usize, Fault) + Sync),
     /// How many messages the server has left out.
     pub(super) failed: usize,
     /// The position up to which the steps of [`InsertMethod::InParts`] have committed.
-    pub(in crate::sinks::postgres) committed_until: Option<usize>,
+    pub(crate) committed_until: Option<usize>,
 }
 
 impl<'a> Progress<'a> {
-    pub(in crate::sinks::postgres) const fn new(report: &'a (dyn Fn(usize, Fault) + Sync)) -> Self {
+    pub(crate) const fn new(report: &'a (dyn Fn(usize, Fault) + Sync)) -> Self {
         Self {
             report,
             failed: 0,

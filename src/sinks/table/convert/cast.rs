@@ -3,22 +3,20 @@
 
 use std::borrow::Cow;
 
-use base64::Engine as _;
-use base64::alphabet;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use base64::{Engine as _, alphabet};
+use jetsink_base::json;
+use jetsink_base::text::is_uuid;
+use jetsink_base::value::ColumnOptions;
+use jetsink_message::record::payload::PayloadWriter;
+use jetsink_message::record::{JsonBody, PayloadMode};
 
 use super::duration::duration;
 use super::number::{ExtraDigits, Number};
 use super::{ColumnValue, ConversionError, Repertoire, TextRules, time};
-use crate::base::json;
-use crate::base::text::is_uuid;
-use crate::message::record::JsonBody;
-use crate::message::record::PayloadMode;
-use crate::message::record::payload::PayloadWriter;
-use crate::sinks::table::column_type::{ColumnType, Elements, TupleElement};
-use crate::sinks::table::options::ColumnOptions;
-use crate::sinks::table::rows::MessageValue;
-use crate::sinks::table::storable::{has_escaped_nul, write_storable_payload};
+use crate::column_type::{ColumnType, Elements, TupleElement};
+use crate::rows::MessageValue;
+use crate::storable::{has_escaped_nul, write_storable_payload};
 
 const TRUE: [&str; 6] = ["true", "t", "yes", "y", "on", "1"];
 const FALSE: [&str; 6] = ["false", "f", "no", "n", "off", "0"];

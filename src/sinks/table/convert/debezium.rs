@@ -4,12 +4,13 @@
 //! decodes decimals and times if the event includes its schema. Otherwise only the type of the
 //! target column hints that a value is still encoded.
 
+use jetsink_base::json::{self, Members};
+use jetsink_base::value::DataType;
+use jetsink_disposition::Refusal;
+
 use super::{ColumnConverter, Number, RowConverter};
-use crate::base::json::{self, Members};
-use crate::base::value::DataType;
-use crate::disposition::Refusal;
-use crate::sinks::table::column_type::ColumnType;
-use crate::sinks::table::rows::{BatchRows, DebeziumRow, MessageValue};
+use crate::column_type::ColumnType;
+use crate::rows::{BatchRows, DebeziumRow, MessageValue};
 
 const WITH_SCHEMAS: &str = "let Debezium send the schema with each event (schemas.enable=true)";
 

@@ -1,12 +1,12 @@
 //! Lengths of time, and times of day. The database reads their texts, but can misread a number:
 //! MySQL takes 3600 for 00:36:00, and PostgreSQL takes microseconds for seconds.
 
+use jetsink_base::time::{NANOSECONDS, Unit};
+
 use super::number::Number;
 use super::time::nanoseconds;
 use super::{ColumnValue, ConversionError};
-use crate::base::time::NANOSECONDS;
-use crate::base::time::Unit;
-use crate::sinks::table::column_type::DurationKind;
+use crate::column_type::DurationKind;
 
 const HOUR: i128 = 3600 * NANOSECONDS;
 /// 838:59:59, the limit of MySQL.

@@ -1,6 +1,6 @@
 //! Why a value does not fit its column.
 
-use crate::disposition::Refusal;
+use jetsink_disposition::Refusal;
 
 /// The reason why a value does not fit its column. No error text quotes the value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -88,10 +88,10 @@ pub(super) enum ConversionError {
 
 /// A value that its column does not take.
 #[derive(Debug)]
-pub(in crate::sinks::table) struct UnfitValue {
-    pub(in crate::sinks::table) refusal: Refusal,
+pub(crate) struct UnfitValue {
+    pub(crate) refusal: Refusal,
     /// The name and the type of the column, if a wider column would take the value.
-    pub(in crate::sinks::table) narrow_column: Option<String>,
+    pub(crate) narrow_column: Option<String>,
 }
 
 impl ConversionError {

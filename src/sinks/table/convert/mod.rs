@@ -18,11 +18,10 @@ mod value;
 use std::borrow::Cow;
 use std::fmt::Display;
 
-pub(super) use error::UnfitValue;
-pub(super) use stored::StoredColumn;
-pub(in crate::sinks) use time_risk::WarnedColumns;
+use jetsink_base::json;
+use jetsink_base::value::{ColumnOptions, DataType, Digits};
+use jetsink_disposition::Refusal;
 use tracing::warn;
-pub(in crate::sinks) use value::ColumnValue;
 
 use self::cast::CastContext;
 use self::error::ConversionError;
@@ -32,27 +31,27 @@ use super::column_type::{ColumnType, DurationKind};
 use super::existing::TableSchema;
 use super::layout::{LayoutColumn, TableLayout};
 use super::new_fields::UnwrittenColumns;
-use super::options::ColumnOptions;
 use super::rows::{BatchRows, DebeziumRow, MessageValue};
-use crate::base::json;
-use crate::base::value::{DataType, Digits};
-use crate::disposition::Refusal;
+pub(super) use error::UnfitValue;
+pub(super) use stored::StoredColumn;
+pub use time_risk::WarnedColumns;
+pub use value::ColumnValue;
 
 /// The sizes that jetsink gives a `decimal` without one. Nobody has chosen to round to them.
 const DEFAULT_SIZES: [(u8, u8); 2] = [(38, 9), (65, 30)];
 
 /// A database's rules for text values.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::sinks) struct TextRules {
-    pub(in crate::sinks) repertoire: Repertoire,
+pub struct TextRules {
+    pub repertoire: Repertoire,
     /// The database refuses text that is no value of the column's type, so it can be given
     /// spellings that jetsink does not know.
-    pub(in crate::sinks) validates: bool,
+    pub validates: bool,
 }
 
 /// The characters or bytes that a text column can hold.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::sinks) enum Repertoire {
+pub enum Repertoire {
     Utf8WithoutNul,
     Utf8,
     AnyBytes,
@@ -60,7 +59,7 @@ pub(in crate::sinks) enum Repertoire {
 
 /// Converts rows for one table, as the table was when it was read.
 #[derive(Debug)]
-pub(in crate::sinks) struct RowConverter {
+pub struct RowConverter {
     columns: Vec<ColumnConverter>,
     /// The extra step of the few columns that normalize UUIDs or numbers, with the column's
     /// position. The list is separate, so that other columns pay nothing for it.
@@ -92,11 +91,7 @@ struct ColumnConverter {
 }
 
 impl RowConverter {
-    pub(in crate::sinks) fn new(
-        layout: &TableLayout,
-        table: &TableSchema,
-        rules: TextRules,
-    ) -> Self {
+    pub fn new(layout: &TableLayout, table: &TableSchema, rules: TextRules) -> Self {
         let columns = layout
             .columns
             .iter()
@@ -139,7 +134,7 @@ impl RowConverter {
     ///
     /// # Errors
     /// A value does not fit its column.
-    pub(in crate::sinks) fn convert<'a>(
+    pub fn convert<'a>(
         &self,
         rows: &'a BatchRows,
         row: usize,
@@ -233,7 +228,7 @@ impl RowConverter {
     }
 
     /// Returns the type of the values in each column, in the order of the layout.
-    pub(in crate::sinks) fn value_types(&self) -> impl Iterator<Item = &ColumnType> {
+    pub fn value_types(&self) -> impl Iterator<Item = &ColumnType> {
         self.columns.iter().map(|column| &column.target)
     }
 }

@@ -4,9 +4,10 @@ use std::borrow::Cow;
 use std::fmt::LowerExp;
 use std::ops::RangeInclusive;
 
+use jetsink_base::value::Digits;
+
 use super::ConversionError;
-use crate::base::value::Digits;
-use crate::sinks::table::IntegerRange;
+use crate::IntegerRange;
 
 /// More digits than any integer, decimal or whole double has. This bounds the cost of `1e999999`.
 const MAX_DIGITS: usize = 400;

@@ -1,9 +1,10 @@
 //! Predicts, for a sample, the refusals that jetsink otherwise leaves to the database.
 
+use jetsink_disposition::Refusal;
+
 use super::number::Number;
 use super::{ColumnValue, ConversionError, RowConverter};
-use crate::disposition::Refusal;
-use crate::sinks::table::column_type::ColumnType;
+use crate::column_type::ColumnType;
 
 const TIME_WORDS: [&str; 7] = [
     "epoch",
@@ -17,10 +18,7 @@ const TIME_WORDS: [&str; 7] = [
 
 impl RowConverter {
     /// Fails if one of these converted values is in no spelling that PostgreSQL has for its column.
-    pub(in crate::sinks) fn predict_refusal(
-        &self,
-        values: &[ColumnValue<'_>],
-    ) -> Result<(), Refusal> {
+    pub(crate) fn predict_refusal(&self, values: &[ColumnValue<'_>]) -> Result<(), Refusal> {
         for (column, value) in self.columns.iter().zip(values) {
             if let ColumnValue::Unchecked(text) = value
                 && let Some(mismatch) = certain_mismatch(&column.target, text)
@@ -88,7 +86,7 @@ fn may_be_number(text: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sinks::table::{IntegerRange, TimeLimits};
+    use crate::{IntegerRange, TimeLimits};
 
     #[test]
     fn only_a_text_in_no_spelling_of_the_type_is_a_certain_mismatch() {

@@ -1,14 +1,15 @@
 //! Normalizes UUIDs and numbers after their conversion, so that `1.0` and `1` are the same key in a
 //! text column. Also packs a UUID for a column of 16 bytes.
 
+use jetsink_base::value::DataType;
+
 use super::ColumnValue;
 use super::number::Number;
-use crate::base::value::DataType;
-use crate::sinks::table::column_type::ColumnType;
-use crate::sinks::table::existing::{TableColumn, TableSchema};
-use crate::sinks::table::layout::LayoutColumn;
-use crate::sinks::table::normal_form::NormalForm;
-use crate::sinks::table::rows::MessageValue;
+use crate::column_type::ColumnType;
+use crate::existing::{TableColumn, TableSchema};
+use crate::layout::LayoutColumn;
+use crate::normal_form::NormalForm;
+use crate::rows::MessageValue;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Respelling {

@@ -1,20 +1,20 @@
 //! Checks a parameter against the column in which a user's statement stores it. The parameter has
 //! been converted for its own type, and the database would round or guess to make it fit.
 
+use jetsink_base::value::{ColumnOptions, DataType};
+use jetsink_disposition::Refusal;
+use jetsink_sinks_sql_text::Grammar;
+
 use super::notation::begins_with_year;
 use super::number::Number;
 use super::{ColumnConverter, ColumnValue, ConversionError, TextRules};
-use crate::base::value::DataType;
-use crate::disposition::Refusal;
-use crate::sinks::table::column_type::ColumnType;
-use crate::sinks::table::existing::TableColumn;
-use crate::sinks::table::options::ColumnOptions;
-use crate::sinks::table::rows::MessageValue;
-use crate::sinks::table::sql_text::Grammar;
+use crate::column_type::ColumnType;
+use crate::existing::TableColumn;
+use crate::rows::MessageValue;
 
 /// A column that could change the value of a parameter.
 #[derive(Debug)]
-pub(in crate::sinks::table) struct StoredColumn {
+pub(crate) struct StoredColumn {
     column: ColumnConverter,
     grammar: Grammar,
     rules: TextRules,
@@ -22,7 +22,7 @@ pub(in crate::sinks::table) struct StoredColumn {
 
 impl StoredColumn {
     /// `declared` are the options of the parameter. Returns `None` if the column needs no check.
-    pub(in crate::sinks::table) fn new(
+    pub(crate) fn new(
         column: &TableColumn,
         declared: &ColumnOptions,
         grammar: Grammar,
@@ -73,10 +73,7 @@ impl StoredColumn {
     ///
     /// # Errors
     /// The column would store another value. What is no value of its type is left to the database.
-    pub(in crate::sinks::table) fn check<'a>(
-        &self,
-        value: &ColumnValue<'a>,
-    ) -> Result<ColumnValue<'a>, Refusal> {
+    pub(crate) fn check<'a>(&self, value: &ColumnValue<'a>) -> Result<ColumnValue<'a>, Refusal> {
         let checked = match value {
             ColumnValue::Number(number) if self.column.storage == ColumnType::Text => {
                 self.check_as_text(number).map(|()| None)

@@ -5,32 +5,31 @@
 //! Key columns (`is_key`) have exceptions. Earlier releases let the database interpret some
 //! spellings, and a key must stay equal to the keys already stored, so that interpretation stays.
 
+use jetsink_base::time::{EPOCH, Unit, WrittenTime};
+use jetsink_base::value::ColumnOptions;
 use jiff::civil::{DateTime, datetime};
 use jiff::tz::Offset;
 
 use super::cast::CastContext;
 use super::notation::{has_two_offsets, needs_guess};
-use super::number::ExtraDigits;
-use super::number::Number;
+use super::number::{ExtraDigits, Number};
 use super::{ColumnValue, ConversionError};
-use crate::base::time::{EPOCH, Unit, WrittenTime};
-use crate::sinks::table::options::ColumnOptions;
 
 const SECONDS_PER_DAY: i128 = 86_400;
 
 /// The range of times that a column holds, in UTC, and how its database parses them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::sinks) struct TimeLimits {
-    pub(in crate::sinks) first: DateTime,
-    pub(in crate::sinks) last: DateTime,
-    pub(in crate::sinks) reader: TimeReader,
+pub struct TimeLimits {
+    pub first: DateTime,
+    pub last: DateTime,
+    pub reader: TimeReader,
     /// The number of fractional digits to which the database rounds. `None` if it truncates.
-    pub(in crate::sinks) rounds_to: Option<u32>,
+    pub rounds_to: Option<u32>,
 }
 
 /// How the database reads the text of a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::sinks) enum TimeReader {
+pub enum TimeReader {
     /// The database does not interpret the time. It gets one fixed spelling, which sorts correctly
     /// as text.
     None,
@@ -54,7 +53,7 @@ impl TimeReader {
 
 impl TimeLimits {
     /// The years 1 to 9999, stored as text.
-    pub(in crate::sinks) const AS_TEXT: Self = Self {
+    pub const AS_TEXT: Self = Self {
         first: datetime(1, 1, 1, 0, 0, 0, 0),
         last: DateTime::MAX,
         reader: TimeReader::None,

@@ -5,14 +5,14 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use jetsink_diagnostics::{Code, Finding};
 use parking_lot::Mutex;
 
 use super::cast::CastContext;
 use super::time::TimeReader;
 use super::{ColumnConverter, ColumnValue, RowConverter, TextRules};
-use crate::diagnostics::{Code, Finding};
-use crate::sinks::table::column_type::ColumnType;
-use crate::sinks::table::rows::{BatchRows, MessageValue};
+use crate::column_type::ColumnType;
+use crate::rows::{BatchRows, MessageValue};
 
 /// Why a stored time may be wrong.
 #[derive(Clone, Copy, Debug)]
@@ -25,7 +25,7 @@ pub(super) enum TimeRisk {
 
 /// The columns that already have a warning in the log. Clones share the set.
 #[derive(Clone, Debug, Default)]
-pub(in crate::sinks) struct WarnedColumns(Arc<Mutex<BTreeSet<String>>>);
+pub struct WarnedColumns(Arc<Mutex<BTreeSet<String>>>);
 
 impl WarnedColumns {
     /// Returns whether the column is new.
@@ -58,12 +58,12 @@ impl TimeRisk {
 impl RowConverter {
     /// Shares the set of warned columns with earlier converters, so that the log repeats no
     /// warning.
-    pub(in crate::sinks) fn with_warned(self, warned: WarnedColumns) -> Self {
+    pub fn with_warned(self, warned: WarnedColumns) -> Self {
         Self { warned, ..self }
     }
 
     /// Returns the warnings about the times of a row, which has been converted to these values.
-    pub(in crate::sinks) fn time_warnings(
+    pub(crate) fn time_warnings(
         &self,
         rows: &BatchRows,
         row: usize,

@@ -2,12 +2,12 @@
 
 use std::borrow::Cow;
 
-use crate::base::json;
+use jetsink_base::json;
 
 /// A converted value. Each sink only has to write it in its database's syntax.
 #[derive(Clone, PartialEq, Eq)]
 #[cfg_attr(test, derive(Debug))]
-pub(in crate::sinks) enum ColumnValue<'a> {
+pub enum ColumnValue<'a> {
     Null,
     Boolean(bool),
     /// In the spelling of JSON.
@@ -24,7 +24,7 @@ pub(in crate::sinks) enum ColumnValue<'a> {
 impl ColumnValue<'_> {
     /// Appends the value as JSON on one line. Bytes go into a string as they are, so the result is
     /// UTF-8 only if they are.
-    pub(in crate::sinks) fn write_json(&self, out: &mut Vec<u8>) {
+    pub fn write_json(&self, out: &mut Vec<u8>) {
         match self {
             Self::Null => out.extend_from_slice(b"null"),
             Self::Boolean(true) => out.extend_from_slice(b"true"),
@@ -59,13 +59,13 @@ impl ColumnValue<'_> {
     }
 
     /// Returns the result of [`write_json`](Self::write_json).
-    pub(in crate::sinks) fn to_json(&self) -> Vec<u8> {
+    pub fn to_json(&self) -> Vec<u8> {
         let mut json = Vec::new();
         self.write_json(&mut json);
         json
     }
 
-    pub(in crate::sinks) fn into_owned(self) -> ColumnValue<'static> {
+    pub fn into_owned(self) -> ColumnValue<'static> {
         match self {
             Self::Null => ColumnValue::Null,
             Self::Boolean(value) => ColumnValue::Boolean(value),

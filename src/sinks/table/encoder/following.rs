@@ -1,11 +1,12 @@
 //! The rules of the setting `follow_source` for the configured columns. The ledger converts the
 //! other fields, because only it knows the table.
 
+use jetsink_base::json;
+use jetsink_disposition::Refusal;
+use jetsink_message::record::SpecialNull;
+
 use super::{MessageContext, RowContext};
-use crate::base::json;
-use crate::disposition::Refusal;
-use crate::message::record::SpecialNull;
-use crate::sinks::table::layout::{LayoutColumn, TableLayout};
+use crate::layout::{LayoutColumn, TableLayout};
 
 /// Refuses a `TRUNCATE` unless the whole key comes from the source's row. With any other key, the
 /// table can also have the rows of other sources.

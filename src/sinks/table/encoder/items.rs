@@ -3,12 +3,13 @@
 
 use std::borrow::Cow;
 
+use jetsink_base::json::{Members, strict};
+use jetsink_disposition::Refusal;
+use jetsink_message::expression::{Failure, Item, RowExpression};
+use jetsink_message::record::{JsonBody, PathValue, Record};
+
 use super::{MessageContext, RowContext, RowEncoder};
-use crate::base::json::{Members, strict};
-use crate::disposition::Refusal;
-use crate::message::expression::{Failure, Item, RowExpression};
-use crate::message::record::{JsonBody, PathValue, Record};
-use crate::sinks::table::rows::BatchRows;
+use crate::rows::BatchRows;
 
 const MAX_ITEMS: usize = 10_000;
 /// The limit for all rows of one message. Each row repeats values of the message, so the size of

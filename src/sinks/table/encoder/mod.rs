@@ -5,23 +5,24 @@
 mod following;
 mod items;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_base::json;
+use jetsink_disposition::Refusal;
+use jetsink_message::envelope::{Body, Envelope};
+use jetsink_message::expression::{Evaluation, Failure, Item};
+use jetsink_message::record::payload::PayloadWriter;
+use jetsink_message::record::time_text::TimeText;
+use jetsink_message::record::{
+    FieldPath, JsonBody, PathValue, PayloadMode, Record, RecordContent, RecordEncoder, Spelling,
+    follow, unavailable,
+};
+
 use self::following::{check_truncate, is_left_to_ledger};
 use super::epochs::Epochs;
 use super::layout::{ColumnSource, LayoutColumn, TableLayout, write_time};
 use super::rows::{BatchRows, DebeziumRow, Lack, MessageValueKind};
 use super::storable::{replace_escaped_nul, write_storable_payload};
 use super::version::Rank;
-use crate::base::clock::Timestamp;
-use crate::base::json;
-use crate::disposition::Refusal;
-use crate::message::envelope::{Body, Envelope};
-use crate::message::expression::{Evaluation, Failure, Item};
-use crate::message::record::payload::PayloadWriter;
-use crate::message::record::time_text::TimeText;
-use crate::message::record::{
-    FieldPath, JsonBody, PathValue, PayloadMode, Record, RecordContent, RecordEncoder, Spelling,
-    follow, unavailable,
-};
 
 const TOMBSTONE_HINT: &str =
     "; if an empty payload deletes its row, set delete_when = 'payload == \"\"'";

@@ -17,19 +17,18 @@ mod restored;
 mod state;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use jetsink_delivery::{StreamHistory, StreamUnavailable};
+use jetsink_message::envelope::Identity;
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use tracing::warn;
 
+use self::proof::{Presence, StreamQueries};
 pub(super) use self::restored::RestoredRanks;
 pub(super) use self::state::RankedMessage;
-
-use self::proof::{Presence, StreamQueries};
 use self::state::{HistoryState, LossEvidence};
 use super::epochs::{Epoch, Epochs, StepBack};
 use super::version::RowVersion;
-use crate::delivery::{StreamHistory, StreamUnavailable};
-use crate::message::envelope::Identity;
 
 /// How many messages are read from the stream at once.
 pub(super) const CONCURRENCY: usize = 16;

@@ -2,12 +2,12 @@
 //! the stream ends below the sequence, or it has a message with another time there. Both come from
 //! the server, never from a publisher.
 
+use jetsink_base::clock::Timestamp;
+use jetsink_delivery::{StreamHistory, StreamUnavailable};
+use jetsink_message::envelope::Identity;
 use tokio::sync::OnceCell;
 
-use crate::base::clock::Timestamp;
-use crate::delivery::{StreamHistory, StreamUnavailable};
-use crate::message::envelope::Identity;
-use crate::sinks::table::version::RowVersion;
+use crate::version::RowVersion;
 
 /// Times that are this close count as equal. A table keeps fewer digits than the stream, and no
 /// server restarts so fast.

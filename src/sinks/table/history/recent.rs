@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::base::clock::Timestamp;
-use crate::message::envelope::Identity;
+use jetsink_base::clock::Timestamp;
+use jetsink_message::envelope::Identity;
 
 /// How many messages are remembered.
 const CAPACITY: usize = 10_000;

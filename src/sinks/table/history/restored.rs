@@ -13,11 +13,12 @@
 
 use std::collections::BTreeMap;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_message::envelope::Identity;
+
 use super::proof::is_before;
-use crate::base::clock::Timestamp;
-use crate::message::envelope::Identity;
-use crate::sinks::table::epochs::{Epoch, Epochs, StepBack};
-use crate::sinks::table::version::{Rank, RowVersion};
+use crate::epochs::{Epoch, Epochs, StepBack};
+use crate::version::{Rank, RowVersion};
 
 /// The `stream_created` of an original that is older than all streams in the table: the year 2000,
 /// which precedes every stream. This is a stored format, on which all daemons must agree.
@@ -25,7 +26,7 @@ const BEFORE_ALL_STREAMS: Timestamp = Timestamp(946_684_800_000_000_000);
 
 /// The ranks of restored messages in one table.
 #[derive(Debug)]
-pub(in crate::sinks::table) struct RestoredRanks {
+pub(crate) struct RestoredRanks {
     /// The newest row of each earlier stream, oldest first.
     earlier: Vec<RowVersion>,
     /// The points at which a stream lost messages and reused their sequences. Each raises
@@ -41,11 +42,7 @@ impl RestoredRanks {
     /// `in_table` summarizes the table's rows for each value of `stream_created`, and `present`
     /// describes the present stream. `new_from` is set if stored rows already rank restored
     /// messages as new.
-    pub(in crate::sinks::table) fn new(
-        in_table: &[Epoch],
-        present: &Epochs,
-        new_from: Option<u64>,
-    ) -> Self {
+    pub(crate) fn new(in_table: &[Epoch], present: &Epochs, new_from: Option<u64>) -> Self {
         let created = present.created_before_steps(0);
         let (streams, steps) = Epoch::without_steps(in_table, created);
         Self {
@@ -62,11 +59,7 @@ impl RestoredRanks {
 
     /// Returns the rank of the restored message that has this sequence in the present stream, or
     /// `None` if the message ranks as new.
-    pub(in crate::sinks::table) fn rank(
-        &mut self,
-        sequence: u64,
-        original: Identity,
-    ) -> Option<Rank> {
+    pub(crate) fn rank(&mut self, sequence: u64, original: Identity) -> Option<Rank> {
         // A server can report a creation time that is later than the stream's messages.
         let had_begun = |row: &&RowVersion| {
             row.stored_at

@@ -9,27 +9,27 @@
 
 use std::time::Duration;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_message::envelope::{Envelope, Identity, Origin};
 use tokio::time::Instant;
 
 use super::proof::is_before;
 use super::recent::RecentMessages;
-use crate::base::clock::Timestamp;
-use crate::message::envelope::{Envelope, Identity, Origin};
-use crate::sinks::table::epochs::{Epoch, Epochs, StepBack};
-use crate::sinks::table::version::RowVersion;
+use crate::epochs::{Epoch, Epochs, StepBack};
+use crate::version::RowVersion;
 
 /// Messages ask for a scan of the table at most this often.
 const SCAN_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A message that is being written, with the rank that its rows have.
 #[derive(Clone, Copy, Debug)]
-pub(in crate::sinks::table) struct RankedMessage {
+pub(crate) struct RankedMessage {
     pub(super) identity: Identity,
     /// The sequence in its rows, which for a redriven copy is that of the original.
     pub(super) row_sequence: u64,
     pub(super) arrival: Arrival,
     /// The value of `stream_created` in its rows.
-    pub(in crate::sinks::table) created: Timestamp,
+    pub(crate) created: Timestamp,
     /// The stream has lost this message since delivering it.
     pub(super) is_lost: bool,
 }
@@ -73,7 +73,7 @@ pub(super) struct HistoryState {
 
 impl RankedMessage {
     /// Ranks a message by the `epochs` with which its rows were encoded.
-    pub(in crate::sinks::table) fn new(envelope: &Envelope, epochs: &Epochs) -> Self {
+    pub(crate) fn new(envelope: &Envelope, epochs: &Epochs) -> Self {
         let sequence = envelope.stream_sequence;
         let origin = Origin::of_redriven(&envelope.headers, &envelope.source.stream);
         let row_sequence = origin.map_or(sequence, |origin| origin.sequence.min(sequence));

@@ -1,17 +1,17 @@
 //! Tells an absent field from a null, for the setting `existing_row` and the option `use_default`.
 
+use jetsink_disposition::Refusal;
+use jetsink_sinks_sql_text::Grammar;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::disposition::Refusal;
-use crate::sinks::table::layout::LayoutColumn;
-use crate::sinks::table::sql_text::Grammar;
-use crate::sinks::table::{BatchRows, ColumnType, Lack, TableColumn, TableLayout, quoted};
+use crate::layout::LayoutColumn;
+use crate::{BatchRows, ColumnType, Lack, TableColumn, TableLayout, quoted};
 
 /// What a message does to a stored value for which it has no field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
-pub(in crate::sinks::table) enum ExistingRowSetting {
+pub(crate) enum ExistingRowSetting {
     /// The column becomes NULL, or with `use_default` gets its default.
     Replace,
     /// The message becomes a dead letter, unless the column has that value already.

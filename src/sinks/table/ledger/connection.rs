@@ -7,51 +7,51 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use jetsink_diagnostics::Finding;
+use jetsink_disposition::{Fault, Refusal};
+use jetsink_sinks_contract::sql::failure::SqlFailure;
 
 use super::parameters::Parameter;
 use super::statements::{Statement, StatementRole};
-use crate::diagnostics::Finding;
-use crate::disposition::{Fault, Refusal};
-use crate::sinks::table::sql_failure::SqlFailure;
-use crate::sinks::table::{ColumnValue, Dialect, TableLayout, TableSchema};
+use crate::{ColumnValue, Dialect, TableLayout, TableSchema};
 
 /// The timeout for the ledger's lock, which all daemons and partitions of a pipeline take in turn.
-pub(in crate::sinks) const LEDGER_LOCK_TIMEOUT: Duration = Duration::from_secs(15);
+pub const LEDGER_LOCK_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The result of a query. `None` is NULL.
-pub(in crate::sinks) type TextRows = Vec<Vec<Option<String>>>;
+pub type TextRows = Vec<Vec<Option<String>>>;
 
 /// Says whether a connection only inspects the database, or also writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::sinks) enum ConnectionPurpose {
+pub enum ConnectionPurpose {
     Check,
     Write,
 }
 
 /// A table as the catalog has it.
 #[derive(Default)]
-pub(in crate::sinks) struct TableDescription {
+pub struct TableDescription {
     /// `None` if the table does not exist. Its defaults are SQL expressions.
-    pub(in crate::sinks) table: Option<TableSchema>,
-    pub(in crate::sinks) warnings: Vec<Finding>,
+    pub table: Option<TableSchema>,
+    pub warnings: Vec<Finding>,
     /// Row-level security applies to jetsink's user.
-    pub(in crate::sinks) has_row_security: bool,
+    pub has_row_security: bool,
     /// The `GRANT` that the database user needs in order to create the table, if it is known to be
     /// missing.
-    pub(in crate::sinks) grant_to_create: Option<String>,
+    pub grant_to_create: Option<String>,
     /// The user has no privilege for this name, so MySQL does not say whether the table exists.
-    pub(in crate::sinks) is_hidden: bool,
+    pub is_hidden: bool,
 }
 
 /// One statement with the values of one message.
-pub(in crate::sinks) struct Execution<'a> {
+pub struct Execution<'a> {
     /// The index of the statement among the prepared statements.
-    pub(in crate::sinks) number: usize,
-    pub(in crate::sinks) statement: &'a Statement,
+    pub number: usize,
+    pub statement: &'a Statement,
     /// The value of each placeholder.
-    pub(in crate::sinks) arguments: Vec<(&'a Parameter, &'a ColumnValue<'a>)>,
+    pub arguments: Vec<(&'a Parameter, &'a ColumnValue<'a>)>,
     /// The statement may wait for a lock. In a transaction, all such statements come first.
-    pub(in crate::sinks) may_wait: bool,
+    pub may_wait: bool,
     /// The message has no retry left, so an update and an insert that both change nothing count as
     /// success.
     pub(super) is_last_try: bool,
@@ -59,7 +59,7 @@ pub(in crate::sinks) struct Execution<'a> {
 
 /// The kind of constraint or race behind a failure. It decides whether the message is retried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::sinks) enum FailureCause {
+pub enum FailureCause {
     /// Another row has the same value in a unique index.
     Conflict,
     /// A `CHECK` constraint refuses the row.
@@ -79,17 +79,17 @@ pub(in crate::sinks) enum FailureCause {
 
 /// The first failure among the statements that run under one savepoint.
 #[derive(Debug)]
-pub(in crate::sinks) struct SavepointFailure {
+pub struct SavepointFailure {
     /// The index of the execution that has failed.
-    pub(in crate::sinks) execution: usize,
-    pub(in crate::sinks) fault: Fault,
-    pub(in crate::sinks) cause: FailureCause,
+    pub execution: usize,
+    pub fault: Fault,
+    pub cause: FailureCause,
     /// The connection has rolled back to the savepoint, and the rest of the transaction is intact.
-    pub(in crate::sinks) is_undone: bool,
+    pub is_undone: bool,
 }
 
 impl SavepointFailure {
-    pub(in crate::sinks) const fn new(execution: usize, fault: Fault) -> Self {
+    pub const fn new(execution: usize, fault: Fault) -> Self {
         Self {
             execution,
             fault,
@@ -102,10 +102,7 @@ impl SavepointFailure {
 impl Statement {
     /// Returns the failure for an execution, with this index, that has found no row. `None` unless
     /// the statement always needs a row.
-    pub(in crate::sinks) fn failure_without_row(
-        &self,
-        execution: usize,
-    ) -> Option<SavepointFailure> {
+    pub fn failure_without_row(&self, execution: usize) -> Option<SavepointFailure> {
         let (fault, cause) = self.without_row.clone()?;
         Some(SavepointFailure {
             cause,
@@ -118,7 +115,7 @@ impl Execution<'_> {
     /// Fails if the statement has found no row although its role requires one. `rows` is the row
     /// count of this execution, which has this `index`, and `previous_rows` is the count of the
     /// preceding execution.
-    pub(in crate::sinks) fn check_rows(
+    pub fn check_rows(
         &self,
         index: usize,
         rows: u64,
@@ -158,7 +155,7 @@ impl Execution<'_> {
 /// One connection. Dropping it rolls its transaction back. Only [`run`](Self::run) and
 /// [`commit`](Self::commit) may return a fault that blames a message.
 #[async_trait]
-pub(in crate::sinks) trait LedgerConnection: Send + Sync + 'static {
+pub trait LedgerConnection: Send + Sync + 'static {
     fn dialect(&self) -> Dialect<'static>;
 
     /// Returns whether a statement that may not wait fails at once at a lock.

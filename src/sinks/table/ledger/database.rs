@@ -9,6 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use jetsink_base::clock::Timestamp;
+use jetsink_delivery::{SinkNotice, StreamHistory};
+use jetsink_disposition::Fault;
+use jetsink_sinks_kit::driver::Call;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
@@ -23,12 +27,8 @@ use super::tables::integers;
 use super::target::TargetTable;
 use super::transaction::{PositionedMessage, TransactionOutcome};
 use super::waits::WaitingMessages;
-use crate::base::clock::Timestamp;
-use crate::delivery::{SinkNotice, StreamHistory};
-use crate::disposition::Fault;
-use crate::sinks::kit::driver::Call;
-use crate::sinks::table::locks::LockContention;
-use crate::sinks::table::{
+use crate::locks::LockContention;
+use crate::{
     BatchRows, Database, IntegerRows, Literals, RefusalSearch, RowVersion, SessionSlot,
     TakenSession, TestRow, quoted,
 };

@@ -2,14 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use jetsink_sinks_sql_text::Grammar;
+
 use super::statements::Statement;
-use crate::sinks::table::sql_text::Grammar;
-use crate::sinks::table::{TableLayout, TableSettings};
+use crate::{TableLayout, TableSettings};
 
 impl TableSettings {
     /// Returns the name and the columns of each table. With `sql`, the columns are the parameters,
     /// and the third part has the statements that store one of them in the table.
-    pub(in crate::sinks) fn written_tables(
+    pub fn written_tables(
         &self,
         stream: &str,
         grammar: Grammar,

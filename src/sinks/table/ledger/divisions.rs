@@ -137,7 +137,7 @@ impl DivisionScanner {
 
 #[cfg(test)]
 mod tests {
-    use crate::sinks::table::sql_text::Grammar;
+    use jetsink_sinks_sql_text::Grammar;
 
     #[test]
     fn only_the_parameters_of_an_expression_that_divides_are_found() {
@@ -153,7 +153,7 @@ mod tests {
             "SELECT CAST(:no AS text), CAST(a AS text) / 2, :yes * .5 / 1.5",
             "SELECT :no + length('a/b?') /* / */",
         ] {
-            let parsed = Grammar::Sqlite.parse(sql, &["no", "yes"]).unwrap();
+            let parsed = crate::ledger::parse::parse(Grammar::Sqlite, sql, &["no", "yes"]).unwrap();
             let written = [":no", ":yes"].map(|name| sql.matches(name).count());
             assert_eq!(parsed.columns.len(), written[0] + written[1], "{sql}");
             assert_eq!(parsed.in_divisions.len(), written[1], "{sql}");

@@ -8,17 +8,18 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_message::envelope::{Envelope, Identity, Origin};
+
 use super::merge::TransactionWriters;
-use crate::base::clock::Timestamp;
-use crate::message::envelope::{Envelope, Identity, Origin};
-use crate::sinks::table::RowVersion;
+use crate::RowVersion;
 
 /// Clock errors can make an original seem this much newer than its copy.
 const MAX_CLOCK_ERROR: Duration = Duration::from_secs(24 * 3600);
 
 /// The reserved `key_hash` whose entry has the version of the last `TRUNCATE`. This is a stored
 /// format (docs/reference/formats.md#ledger).
-pub(in crate::sinks::table) const TRUNCATE_KEY: u128 = 0;
+pub(crate) const TRUNCATE_KEY: u128 = 0;
 
 /// The primary key of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

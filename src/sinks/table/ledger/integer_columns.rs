@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use jetsink_disposition::Fault;
+use jetsink_sinks_sql_text::Grammar;
+
 use super::session::{LedgerContext, LedgerSession};
-use crate::disposition::Fault;
-use crate::sinks::table::dependents::Dependence;
-use crate::sinks::table::layout::LayoutColumn;
-use crate::sinks::table::sql_text::Grammar;
-use crate::sinks::table::widening::NarrowColumn;
-use crate::sinks::table::{TableLayout, TableSchema, first_texts};
+use crate::dependents::Dependence;
+use crate::layout::LayoutColumn;
+use crate::widening::NarrowColumn;
+use crate::{TableLayout, TableSchema, first_texts};
 
 impl LedgerSession {
     pub(super) async fn add_type_findings(&mut self, context: &LedgerContext) -> Result<(), Fault> {

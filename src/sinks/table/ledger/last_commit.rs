@@ -7,15 +7,15 @@
 
 use std::ops::RangeInclusive;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_delivery::{SinkNotice, SinkNotices};
+use jetsink_diagnostics::{LEDGER_BEHIND, advise_on_lost_commits};
+use jetsink_disposition::Fault;
 use parking_lot::Mutex;
 
 use super::entries::{Entries, EntryId};
 use super::session::{LedgerContext, LedgerSession};
-use crate::base::clock::Timestamp;
-use crate::delivery::{SinkNotice, SinkNotices};
-use crate::diagnostics::{LEDGER_BEHIND, advise_on_lost_commits};
-use crate::disposition::Fault;
-use crate::sinks::table::RowVersion;
+use crate::RowVersion;
 
 /// Remembers the last commit of this process, and collects the notices of lost commits.
 #[derive(Debug, Default)]
@@ -119,7 +119,7 @@ impl LedgerSession {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sinks::table::ledger::entries::stored_identity;
+    use crate::ledger::entries::stored_identity;
 
     #[test]
     fn a_pruned_or_replaced_entry_is_not_lost() {

@@ -5,8 +5,8 @@
 //! statements, followed by internal values such as the sequence. The ledger table has fixed columns
 //! of its own.
 
-use crate::sinks::table::layout::{ColumnSource, LayoutColumn, STREAM_CREATED};
-use crate::sinks::table::{BatchRows, MessageValue, TableLayout, TableSettings};
+use crate::layout::{ColumnSource, LayoutColumn, STREAM_CREATED};
+use crate::{BatchRows, MessageValue, TableLayout, TableSettings};
 
 /// The name of the internal values. They reach no statement, and an empty name cannot clash with an
 /// application's column such as `deleted` or `timestamp`.
@@ -14,7 +14,7 @@ const UNNAMED: &str = "";
 
 impl TableLayout {
     /// Returns the layout of the encoded rows: the configured columns, then the internal values.
-    pub(in crate::sinks::table) fn with_ledger(settings: &TableSettings) -> Self {
+    pub(crate) fn with_ledger(settings: &TableSettings) -> Self {
         let values = settings.ordered_values();
         let configured = values.iter().map(|(name, value)| {
             let options = settings.column_options.get(name).cloned();
@@ -59,7 +59,7 @@ impl TableLayout {
 
     /// Returns the layout of the table that shows which messages are stored: the ledger, else the
     /// table of parents (with `parent_key`), else this table.
-    pub(in crate::sinks::table) fn of_versions(&self) -> &Self {
+    pub(crate) fn of_versions(&self) -> &Self {
         self.ledger
             .as_deref()
             .or(self.parents.as_deref())
@@ -68,7 +68,7 @@ impl TableLayout {
 
     /// Removes the internal values. They come last, so the other columns keep their positions in
     /// rows that were encoded with the full layout.
-    pub(in crate::sinks::table) fn into_parameters(mut self) -> Self {
+    pub(crate) fn into_parameters(mut self) -> Self {
         self.columns.retain(|column| column.name != UNNAMED);
         self
     }

@@ -2,26 +2,23 @@
 
 use std::time::Duration;
 
+use jetsink_disposition::Fault;
+use jetsink_message::envelope::SourceNames;
+use jetsink_sinks_contract::ListedData;
+use jetsink_sinks_contract::sql::failure::SqlFailure;
 use tokio::time::timeout;
 
 use super::connection::ConnectionPurpose;
 use super::session::{LedgerContext, LedgerSession};
 use super::setup::LedgerSetup;
-use crate::disposition::Fault;
-use crate::message::envelope::SourceNames;
-use crate::sinks::ListedData;
-use crate::sinks::table::lifecycle::in_time;
-use crate::sinks::table::sql_failure::SqlFailure;
+use crate::lifecycle::in_time;
 
 /// A ledger can have hundreds of millions of entries.
 const FORGET_TIMEOUT: Duration = Duration::from_secs(1800);
 
 impl LedgerSetup {
     /// Fails if the table is missing, since jetsink does not create it.
-    pub(in crate::sinks) async fn listed_data(
-        self,
-        source: &SourceNames,
-    ) -> Result<ListedData, SqlFailure> {
+    pub(crate) async fn listed_data(self, source: &SourceNames) -> Result<ListedData, SqlFailure> {
         let context = LedgerContext::new(&self, source);
         let connection = self.settings.open_ledger(ConnectionPurpose::Check).await?;
         let mut session = LedgerSession::new(connection);
@@ -30,11 +27,7 @@ impl LedgerSetup {
         Ok(data)
     }
 
-    pub(in crate::sinks) async fn forget(
-        self,
-        source: &SourceNames,
-        first: u64,
-    ) -> Result<(), SqlFailure> {
+    pub(crate) async fn forget(self, source: &SourceNames, first: u64) -> Result<(), SqlFailure> {
         let context = LedgerContext::new(&self, source);
         let connection = self.settings.open_ledger(ConnectionPurpose::Write).await?;
         let mut session = LedgerSession::new(connection);

@@ -6,11 +6,11 @@
 
 use std::collections::BTreeMap;
 
+use jetsink_message::envelope::Identity;
 use serde::{Deserialize, Serialize};
 
 use super::parameters::StatementProgram;
-use crate::message::envelope::Identity;
-use crate::sinks::table::{ColumnValue, TimePrecision};
+use crate::{ColumnValue, TimePrecision};
 
 /// The stream sequence of a message, and its time in microseconds since 1970. Its JSON is a stored
 /// format (docs/reference/formats.md#ledger).

@@ -1,9 +1,10 @@
 //! The SQL for the third table of a ledger, which only the setting `merge_key` adds. It has the
 //! [`RowWriters`] of each key, and is a stored format (docs/reference/formats.md#ledger).
 
+use jetsink_sinks_sql_text::Grammar;
+
 use super::merge::{RowWriters, TransactionWriters};
-use crate::sinks::table::literal;
-use crate::sinks::table::sql_text::Grammar;
+use crate::literal;
 
 /// It is no longer than the suffix of the state table, so each ledger's name has room for it.
 pub(super) const MERGE_SUFFIX: &str = "_merge";

@@ -28,7 +28,6 @@
 mod absent_fields;
 mod connection;
 mod database;
-#[cfg(feature = "mysql")]
 mod destinations;
 mod divisions;
 mod entries;
@@ -54,12 +53,12 @@ mod transaction;
 mod waits;
 
 pub(super) use absent_fields::ExistingRowSetting;
-pub(in crate::sinks) use connection::{
+pub use connection::{
     ConnectionPurpose, Execution, FailureCause, LEDGER_LOCK_TIMEOUT, LedgerConnection,
     SavepointFailure, TableDescription, TextRows,
 };
 pub(super) use entries::TRUNCATE_KEY;
-pub(in crate::sinks) use parameters::Parameter;
+pub use parameters::Parameter;
 pub(super) use settings::{LedgerKeys, SqlSetting};
 pub(super) use setup::LedgerSetup;
-pub(in crate::sinks) use statements::Statement;
+pub use statements::Statement;

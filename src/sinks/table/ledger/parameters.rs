@@ -8,6 +8,10 @@
 //! are concatenated into one list, and each placeholder has an index into that list. The list ends
 //! with a value for each placeholder that the user's statements store in a column of another type.
 
+use jetsink_base::value::DataType;
+use jetsink_diagnostics::Finding;
+use jetsink_disposition::Refusal;
+use jetsink_sinks_sql_text::Grammar;
 use sha2::{Digest as _, Sha256};
 
 use super::absent_fields::Lacks;
@@ -16,16 +20,12 @@ use super::replica::Misfit;
 use super::statements::{Statement, StatementRole};
 use super::stored_columns::StoredParameter;
 use super::target::TargetTable;
-use crate::base::value::DataType;
-use crate::diagnostics::Finding;
-use crate::disposition::Refusal;
-use crate::sinks::table::convert::{StoredColumn, UnfitValue};
-use crate::sinks::table::layout::{ColumnSource, LayoutColumn};
-use crate::sinks::table::new_fields::UnwrittenColumns;
-use crate::sinks::table::row_key::comparable;
-use crate::sinks::table::rows::DebeziumRow;
-use crate::sinks::table::sql_text::Grammar;
-use crate::sinks::table::{
+use crate::convert::{StoredColumn, UnfitValue};
+use crate::layout::{ColumnSource, LayoutColumn};
+use crate::new_fields::UnwrittenColumns;
+use crate::row_key::comparable;
+use crate::rows::DebeziumRow;
+use crate::{
     BatchRows, ColumnType, ColumnValue, Dialect, MessageValue, RowConverter, TableColumn,
     TableLayout, TableSchema, TextRules, TimePrecision, WarnedColumns,
 };
@@ -36,12 +36,12 @@ static FALSE: ColumnValue<'static> = ColumnValue::Boolean(false);
 
 /// Describes one value in the list of converted values.
 #[derive(Debug)]
-pub(in crate::sinks) struct Parameter {
+pub struct Parameter {
     /// The name and the type. The type has no name if it is unknown.
-    pub(in crate::sinks) column: TableColumn,
+    pub column: TableColumn,
     /// The type to which the value is converted.
-    pub(in crate::sinks) value_type: ColumnType,
-    pub(in crate::sinks) is_key: bool,
+    pub value_type: ColumnType,
+    pub is_key: bool,
 }
 
 /// The statements, and the conversions for their placeholders.

@@ -1,8 +1,9 @@
 //! Finds the named parameters in a user's statement, and what the statement can do to rows.
 
+use jetsink_base::text::nearest;
+use jetsink_sinks_sql_text::{Grammar, SqlToken, UnterminatedToken, is_in_word};
+
 use super::divisions::DivisionScanner;
-use crate::base::text::nearest;
-use crate::sinks::table::sql_text::{Grammar, SqlToken, UnterminatedToken, is_in_word};
 
 /// No other statement is allowed, since `COMMIT` or DDL would separate an effect from its entry in
 /// the ledger.
@@ -68,53 +69,55 @@ impl SqlError {
     }
 }
 
-impl Grammar {
-    /// Replaces each `:name` in `sql` by a placeholder of the database. `names` lists the known
-    /// parameters. Each occurrence gets its own placeholder, since PostgreSQL can infer different
-    /// types for them.
-    pub(super) fn parse(self, sql: &str, names: &[&str]) -> Result<ParsedStatement, SqlError> {
-        let mut parsed = ParsedStatement::default();
-        let mut divisions = DivisionScanner::default();
-        let mut has_ended = false;
-        for token in self.tokens(sql) {
-            let (token, text) = token.map_err(|UnterminatedToken| SqlError::Unterminated)?;
-            match token {
-                SqlToken::Blank if has_ended => {}
-                SqlToken::Blank => parsed.text.push_str(text),
-                SqlToken::Placeholder(sign) => return Err(SqlError::NativePlaceholder(sign)),
-                SqlToken::Semicolon => has_ended = true,
-                SqlToken::Parameter | SqlToken::Other if has_ended => {
-                    return Err(SqlError::SeveralStatements);
-                }
-                SqlToken::Parameter | SqlToken::Other if parsed.command.is_empty() => {
-                    let command = COMMANDS
-                        .into_iter()
-                        .find(|command| command.eq_ignore_ascii_case(text));
-                    parsed.command = command.ok_or(SqlError::Command)?;
-                    parsed.text.push_str(text);
-                }
-                // A colon right after an operand belongs to an array slice, as in `tags[1:n]`.
-                SqlToken::Parameter if !parsed.text.bytes().last().is_some_and(ends_operand) => {
-                    parsed
-                        .columns
-                        .push(position_of(text.trim_start_matches(':'), names)?);
-                    parsed
-                        .text
-                        .push_str(&self.placeholder(parsed.columns.len()));
-                    divisions.read("?");
-                }
-                SqlToken::Parameter | SqlToken::Other => {
-                    parsed.text.push_str(text);
-                    divisions.read(text);
-                }
+/// Replaces each `:name` in `sql` by a placeholder of the database. `names` lists the known
+/// parameters. Each occurrence gets its own placeholder, since PostgreSQL can infer different
+/// types for them.
+pub(super) fn parse(
+    grammar: Grammar,
+    sql: &str,
+    names: &[&str],
+) -> Result<ParsedStatement, SqlError> {
+    let mut parsed = ParsedStatement::default();
+    let mut divisions = DivisionScanner::default();
+    let mut has_ended = false;
+    for token in grammar.tokens(sql) {
+        let (token, text) = token.map_err(|UnterminatedToken| SqlError::Unterminated)?;
+        match token {
+            SqlToken::Blank if has_ended => {}
+            SqlToken::Blank => parsed.text.push_str(text),
+            SqlToken::Placeholder(sign) => return Err(SqlError::NativePlaceholder(sign)),
+            SqlToken::Semicolon => has_ended = true,
+            SqlToken::Parameter | SqlToken::Other if has_ended => {
+                return Err(SqlError::SeveralStatements);
+            }
+            SqlToken::Parameter | SqlToken::Other if parsed.command.is_empty() => {
+                let command = COMMANDS
+                    .into_iter()
+                    .find(|command| command.eq_ignore_ascii_case(text));
+                parsed.command = command.ok_or(SqlError::Command)?;
+                parsed.text.push_str(text);
+            }
+            // A colon right after an operand belongs to an array slice, as in `tags[1:n]`.
+            SqlToken::Parameter if !parsed.text.bytes().last().is_some_and(ends_operand) => {
+                parsed
+                    .columns
+                    .push(position_of(text.trim_start_matches(':'), names)?);
+                parsed
+                    .text
+                    .push_str(&grammar.placeholder(parsed.columns.len()));
+                divisions.read("?");
+            }
+            SqlToken::Parameter | SqlToken::Other => {
+                parsed.text.push_str(text);
+                divisions.read(text);
             }
         }
-        if parsed.command.is_empty() {
-            return Err(SqlError::Command);
-        }
-        parsed.in_divisions = divisions.finish();
-        Ok(parsed)
     }
+    if parsed.command.is_empty() {
+        return Err(SqlError::Command);
+    }
+    parsed.in_divisions = divisions.finish();
+    Ok(parsed)
 }
 
 fn position_of(name: &str, names: &[&str]) -> Result<usize, SqlError> {
@@ -131,9 +134,9 @@ const fn ends_operand(byte: u8) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_sinks_sql_text::Grammar::{Mysql, Postgres, Sqlite};
     use proptest::prelude::*;
 
-    use super::Grammar::{Mysql, Postgres, Sqlite};
     use super::*;
 
     const NAMES: [&str; 2] = ["id", "größe"];
@@ -141,7 +144,7 @@ mod tests {
     #[test]
     fn each_occurrence_of_a_parameter_gets_a_placeholder() {
         let sql = "-- note\nupdate t SET a=:größe::int WHERE b IN (:id,:größe); -- end";
-        let parsed = Postgres.parse(sql, &NAMES).unwrap();
+        let parsed = parse(Postgres, sql, &NAMES).unwrap();
         assert_eq!(
             parsed.text,
             "-- note\nupdate t SET a=$1::int WHERE b IN ($2,$3)"
@@ -167,9 +170,7 @@ mod tests {
             ),
             (Sqlite, r"'\', [ :a], ` :a`, '$.a', /* :a */ 1"),
         ] {
-            let parsed = grammar
-                .parse(&format!("SELECT {text}, :id"), &NAMES)
-                .unwrap();
+            let parsed = parse(grammar, &format!("SELECT {text}, :id"), &NAMES).unwrap();
             assert_eq!(
                 parsed.text,
                 format!("SELECT {text}, {}", grammar.placeholder(1))
@@ -193,7 +194,7 @@ mod tests {
             (Sqlite, "SELECT @id", SqlError::NativePlaceholder('@')),
             (Sqlite, "SELECT :ids", misspelt),
         ] {
-            assert_eq!(grammar.parse(sql, &NAMES).unwrap_err(), error, "{sql}");
+            assert_eq!(parse(grammar, sql, &NAMES).unwrap_err(), error, "{sql}");
         }
     }
 
@@ -201,7 +202,7 @@ mod tests {
         #[test]
         fn a_statement_without_parameters_stays_as_it_is(tail in "[-eä1 \n'\"`$:/*#\\\\\\[\\]]{0,12}") {
             let sql = format!("SELECT {tail}");
-            for parsed in [Postgres, Mysql, Sqlite].iter().flat_map(|grammar| grammar.parse(&sql, &[])) {
+            for parsed in [Postgres, Mysql, Sqlite].iter().flat_map(|grammar| parse(*grammar, &sql, &[])) {
                 prop_assert_eq!(&parsed.text, &sql);
             }
         }

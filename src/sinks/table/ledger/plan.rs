@@ -4,17 +4,18 @@
 //! those statements only delete. Each *shape* of events, a list of fields, then has its own
 //! statements, and so has a `TRUNCATE`.
 
+use jetsink_base::json;
+use jetsink_disposition::Refusal;
+use jetsink_message::record::Record;
+
 use super::parameters::{ParameterTypes, StatementProgram};
-use super::replica::{BoundGuard, EventGuards};
 use super::replica::{
-    EventRow, FieldMapping, Misfit, SourceEvent, SourceEvents, may_need_restoring, source_value,
+    BoundGuard, EventGuards, EventRow, FieldMapping, Misfit, SourceEvent, SourceEvents,
+    may_need_restoring, source_value,
 };
 use super::statements::{Statement, StatementGenerator};
 use super::target::TargetTable;
-use crate::base::json;
-use crate::disposition::Refusal;
-use crate::message::record::Record;
-use crate::sinks::table::{BatchRows, ColumnValue, Dialect, TableLayout, WarnedColumns};
+use crate::{BatchRows, ColumnValue, Dialect, TableLayout, WarnedColumns};
 
 /// The statements that a transaction prepares, and the events for which they were chosen.
 pub(super) struct TransactionPlan<'a> {

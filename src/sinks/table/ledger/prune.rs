@@ -7,16 +7,16 @@
 
 use std::time::Duration;
 
+use jetsink_base::clock::{Clock as _, SystemClock, Timestamp};
+use jetsink_delivery::{StreamHistory, StreamUnavailable};
+use jetsink_disposition::Fault;
+use jetsink_message::envelope::Identity;
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 
 use super::database::Ledger;
 use super::entries::stored_identity;
 use super::tables::{AppliedMessage, ENTRIES_PER_STATEMENT, read_applied};
-use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::delivery::{StreamHistory, StreamUnavailable};
-use crate::disposition::Fault;
-use crate::message::envelope::Identity;
 
 const RETENTION: Duration = Duration::from_secs(30 * 24 * 3600);
 const INTERVAL: Duration = Duration::from_secs(600);
@@ -162,8 +162,9 @@ fn is_old(entry: &AppliedMessage, now: Timestamp) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use jetsink_delivery::BoxFuture;
+
     use super::*;
-    use crate::delivery::BoxFuture;
 
     struct Stream(Vec<Identity>);
 

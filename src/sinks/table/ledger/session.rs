@@ -6,6 +6,15 @@
 
 use std::sync::Arc;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_diagnostics::Finding;
+use jetsink_disposition::Fault;
+use jetsink_message::envelope::SourceNames;
+use jetsink_message::record::Record;
+use jetsink_sinks_contract::sql::failure::SqlFailure;
+use jetsink_sinks_contract::sql::features::TableFeatures;
+use jetsink_sinks_sql_text::Grammar;
+
 use super::connection::{LedgerConnection, TextRows};
 use super::last_commit::CommitWatch;
 use super::parameters::{ParameterTypes, StatementProgram};
@@ -16,15 +25,7 @@ use super::statements::Statement;
 use super::stored_columns::{WrittenTables, types_of_columns};
 use super::tables::LedgerTables;
 use super::target::{self, TargetTable};
-use crate::base::clock::Timestamp;
-use crate::diagnostics::Finding;
-use crate::disposition::Fault;
-use crate::message::envelope::SourceNames;
-use crate::message::record::Record;
-use crate::sinks::table::features::TableFeatures;
-use crate::sinks::table::sql_failure::SqlFailure;
-use crate::sinks::table::sql_text::Grammar;
-use crate::sinks::table::{
+use crate::{
     BatchRows, LedgerDialect, SqlSettings, TableLayout, TableSchema, WarnedColumns, unfit_table,
 };
 

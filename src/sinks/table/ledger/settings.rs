@@ -4,37 +4,37 @@
 
 use std::time::Duration;
 
+use jetsink_base::value::{Checks, Sql};
+use jetsink_sinks_sql_text::Grammar;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::absent_fields::ExistingRowSetting;
 use super::statements::Statement;
 use super::tables::STATE_SUFFIX;
-use crate::base::value::{Checks, Sql};
-use crate::sinks::table::parents::MAX_NAME_BYTES;
-use crate::sinks::table::sql_text::Grammar;
-use crate::sinks::table::{TableLayout, TableSettings};
+use crate::parents::MAX_NAME_BYTES;
+use crate::{TableLayout, TableSettings};
 
 /// The values of these settings, and of two pipeline settings that the ledger needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(in crate::sinks::table) struct LedgerKeys {
-    pub(in crate::sinks::table) name: Option<String>,
-    pub(in crate::sinks::table) existing_row: Option<ExistingRowSetting>,
-    pub(in crate::sinks::table) sql: Vec<SqlSetting>,
-    pub(in crate::sinks::table) merge_key: Vec<String>,
-    pub(in crate::sinks::table) apply_pruned: bool,
-    pub(in crate::sinks::table) is_replica: bool,
-    pub(in crate::sinks::table) follows_source: bool,
+pub(crate) struct LedgerKeys {
+    pub(crate) name: Option<String>,
+    pub(crate) existing_row: Option<ExistingRowSetting>,
+    pub(crate) sql: Vec<SqlSetting>,
+    pub(crate) merge_key: Vec<String>,
+    pub(crate) apply_pruned: bool,
+    pub(crate) is_replica: bool,
+    pub(crate) follows_source: bool,
     /// `consumer.durable`, which has no partition number.
-    pub(in crate::sinks::table) durable: Option<String>,
+    pub(crate) durable: Option<String>,
     /// `delivery.retry.max`.
-    pub(in crate::sinks::table) max_retry_delay: Duration,
+    pub(crate) max_retry_delay: Duration,
 }
 
 /// A statement as the configuration has it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(untagged)]
-pub(in crate::sinks::table) enum SqlSetting {
+pub(crate) enum SqlSetting {
     Short(#[schemars(with = "Sql")] String),
     Long {
         /// The statement.
@@ -65,38 +65,38 @@ impl SqlSetting {
 
 impl TableSettings {
     /// Returns the name of the ledger, if there is one.
-    pub(in crate::sinks) const fn ledger(&self) -> Option<&String> {
+    pub(crate) const fn ledger(&self) -> Option<&String> {
         self.mapping.ledger.name.as_ref()
     }
 
-    pub(in crate::sinks::table) const fn has_sql(&self) -> bool {
+    pub(crate) const fn has_sql(&self) -> bool {
         !self.mapping.ledger.sql.is_empty()
     }
 
-    pub(in crate::sinks) const fn is_replica(&self) -> bool {
+    pub const fn is_replica(&self) -> bool {
         self.mapping.ledger.is_replica
     }
 
-    pub(in crate::sinks) const fn follows_source(&self) -> bool {
+    pub(crate) const fn follows_source(&self) -> bool {
         self.mapping.ledger.follows_source
     }
 
     /// With `follow_source`, an absent field changes nothing anyway.
-    pub(in crate::sinks::table) fn refuses_erasures(&self) -> bool {
+    pub(crate) fn refuses_erasures(&self) -> bool {
         self.mapping.ledger.existing_row == Some(ExistingRowSetting::Undecided)
             && !self.follows_source()
     }
 
-    pub(in crate::sinks) fn requires_matches(&self) -> bool {
+    pub(crate) fn requires_matches(&self) -> bool {
         self.mapping.ledger.sql.iter().any(SqlSetting::must_match)
     }
 
-    pub(in crate::sinks::table) const fn has_merge_key(&self) -> bool {
+    pub(crate) const fn has_merge_key(&self) -> bool {
         !self.mapping.ledger.merge_key.is_empty()
     }
 
     /// Returns whether a message that is applied after newer messages can undo their changes.
-    pub(in crate::sinks::table) fn can_set_rows_back(&self, grammar: Grammar) -> bool {
+    pub(crate) fn can_set_rows_back(&self, grammar: Grammar) -> bool {
         let keys = &self.mapping.ledger;
         let mut statements = keys.sql.iter();
         keys.merge_key.is_empty()
@@ -104,17 +104,13 @@ impl TableSettings {
     }
 
     /// Returns whether the ledger must know how many rows a statement has found.
-    pub(in crate::sinks) fn needs_found_rows(&self) -> bool {
+    pub fn needs_found_rows(&self) -> bool {
         self.requires_matches() || (self.ledger().is_some() && !self.key.is_empty())
     }
 
     /// Checks the ledger's settings against each other and against the other table settings.
     /// `grammar` is `None` for a database that cannot have a ledger.
-    pub(in crate::sinks::table) fn check_ledger(
-        &self,
-        grammar: Option<Grammar>,
-        checks: &mut Checks<'_>,
-    ) {
+    pub(crate) fn check_ledger(&self, grammar: Option<Grammar>, checks: &mut Checks<'_>) {
         checks.require(
             !self.is_replica() || (self.ledger().is_some() && !self.key.is_empty()),
             &["replica"],

@@ -5,6 +5,17 @@
 
 use std::sync::Arc;
 
+use jetsink_delivery::Sink;
+use jetsink_diagnostics::{Code, Detail, Finding};
+use jetsink_disposition::{Fault, Refusal};
+use jetsink_jetstream::preflight::DestinationHistory;
+use jetsink_message::envelope::SourceNames;
+use jetsink_message::record::Record;
+use jetsink_sinks_contract::sql::catalog::CascadingKey;
+use jetsink_sinks_contract::sql::failure::SqlFailure;
+use jetsink_sinks_contract::sql::features::TableFeatures;
+use jetsink_sinks_contract::{DestinationCheck, OpenError};
+
 use super::connection::ConnectionPurpose;
 use super::database::Ledger;
 use super::merge_table::MERGE_SUFFIX;
@@ -13,37 +24,24 @@ use super::replica::Misfit;
 use super::session::{LedgerContext, LedgerSession};
 use super::tables::{LedgerTableDefinition, LedgerTables, STATE_SUFFIX};
 use super::target::{self, TargetTable};
-use crate::delivery::Sink;
-use crate::diagnostics::{Code, Detail, Finding};
-use crate::disposition::{Fault, Refusal};
-use crate::jetstream::preflight::DestinationHistory;
-use crate::message::envelope::SourceNames;
-use crate::message::record::Record;
-use crate::sinks::table::catalog::CascadingKey;
-use crate::sinks::table::features::TableFeatures;
-use crate::sinks::table::lifecycle::in_time;
-use crate::sinks::table::sql_failure::SqlFailure;
-use crate::sinks::table::{BatchRows, Dialect, LedgerDialect, SqlSettings, TableSink};
-use crate::sinks::{DestinationCheck, OpenError};
+use crate::lifecycle::in_time;
+use crate::{BatchRows, Dialect, LedgerDialect, SqlSettings, TableSink};
 
 /// Checks and opens a table sink that has the setting `ledger`, in place of the usual steps.
-pub(in crate::sinks) struct LedgerSetup {
+pub(crate) struct LedgerSetup {
     pub(super) settings: Arc<dyn SqlSettings>,
     pub(super) dialect: LedgerDialect,
 }
 
 impl LedgerSetup {
     /// Returns `None` if the database does not support a ledger.
-    pub(in crate::sinks) fn new(settings: Arc<dyn SqlSettings>) -> Option<Self> {
+    pub(crate) fn new(settings: Arc<dyn SqlSettings>) -> Option<Self> {
         let dialect = settings.dialect().ledger?;
         Some(Self { settings, dialect })
     }
 
     /// Inspects the statements and the ledger, and changes nothing. Fails if it cannot connect.
-    pub(in crate::sinks) async fn check(
-        self,
-        source: &SourceNames,
-    ) -> Result<DestinationCheck, SqlFailure> {
+    pub(crate) async fn check(self, source: &SourceNames) -> Result<DestinationCheck, SqlFailure> {
         let context = Arc::new(LedgerContext::new(&self, source));
         let connection = self.settings.open_ledger(ConnectionPurpose::Check).await?;
         let mut session = LedgerSession::new(connection);
@@ -70,7 +68,7 @@ impl LedgerSetup {
     }
 
     /// Returns the foreign keys by which a delete in this table deletes or changes other rows.
-    pub(in crate::sinks) async fn cascades(self, table: &str) -> Result<Vec<CascadingKey>, Fault> {
+    pub(crate) async fn cascades(self, table: &str) -> Result<Vec<CascadingKey>, Fault> {
         let mut session = self.open_for_catalog().await?;
         let sql = (self.dialect.select_cascade_removals)(table);
         let rows = session.select(&sql).await?;
@@ -85,7 +83,7 @@ impl LedgerSetup {
         Ok(keys.collect())
     }
 
-    pub(in crate::sinks) async fn features(self, table: &str) -> Result<TableFeatures, Fault> {
+    pub(crate) async fn features(self, table: &str) -> Result<TableFeatures, Fault> {
         let mut session = self.open_for_catalog().await?;
         let sql = (self.dialect.select_features)(table);
         let mut features = TableFeatures::from_rows(session.select(&sql).await?);
@@ -95,10 +93,7 @@ impl LedgerSetup {
     }
 
     /// Creates the ledger if necessary, and opens the sink.
-    pub(in crate::sinks) async fn open(
-        self,
-        source: &Arc<SourceNames>,
-    ) -> Result<Arc<dyn Sink>, OpenError> {
+    pub(crate) async fn open(self, source: &Arc<SourceNames>) -> Result<Arc<dyn Sink>, OpenError> {
         let context = LedgerContext::new(&self, source);
         let connection = self.settings.open_ledger(ConnectionPurpose::Write).await?;
         let mut session = LedgerSession::new(connection);

@@ -1,35 +1,36 @@
 //! The SQL statements that a sink with the setting `ledger` runs for each message. They are either
 //! the user's (the setting `sql`), or generated for the application's table, the *target*.
 
+use jetsink_base::value::DataType;
+use jetsink_disposition::{Fault, Refusal};
+use jetsink_sinks_sql_text::{Grammar, with_column_values};
+
 use super::absent_fields::differs;
 use super::connection::FailureCause;
 use super::parse::SqlError;
 use super::settings::SqlSetting;
 use super::target::TargetTable;
-use crate::base::value::DataType;
-use crate::disposition::{Fault, Refusal};
-use crate::sinks::table::layout::LayoutColumn;
-use crate::sinks::table::sql_text::{Grammar, with_column_values};
-use crate::sinks::table::{Lack, TableLayout, list, literal, quoted};
+use crate::layout::LayoutColumn;
+use crate::{Lack, TableLayout, list, literal, quoted};
 
 /// A statement with the database's own placeholders.
 #[derive(Clone, Debug, Default)]
-pub(in crate::sinks) struct Statement {
+pub struct Statement {
     /// How errors name the statement, such as `statement 2 (UPDATE)`.
-    pub(in crate::sinks) name: String,
-    pub(in crate::sinks) text: String,
-    pub(in crate::sinks) is_call: bool,
+    pub name: String,
+    pub text: String,
+    pub is_call: bool,
     pub(super) role: StatementRole,
     /// For each placeholder, the position of its column in the layout.
     pub(super) columns: Vec<usize>,
     /// The placeholders, by index, that get no value but whether their column lacks one for this reason.
     pub(super) lack_tests: Vec<(usize, Lack)>,
     /// For each placeholder of the user's statements, the name of its parameter.
-    pub(in crate::sinks) parameter_names: Vec<String>,
+    pub parameter_names: Vec<String>,
     /// For each placeholder of the user's statements, the `type` of its column.
-    pub(in crate::sinks) declared_types: Vec<Option<DataType>>,
+    pub declared_types: Vec<Option<DataType>>,
     /// The indices of the placeholders that take part in a division.
-    pub(in crate::sinks) in_divisions: Vec<usize>,
+    pub in_divisions: Vec<usize>,
     /// The statement runs for the messages that delete their key, and for no others.
     pub(super) is_for_deletes: bool,
     /// How the message fails if the statement finds no row.
@@ -62,7 +63,7 @@ impl Statement {
         grammar: Grammar,
     ) -> Result<Self, SqlError> {
         let names: Vec<_> = layout.names().collect();
-        let parsed = grammar.parse(setting.text(), &names)?;
+        let parsed = super::parse::parse(grammar, setting.text(), &names)?;
         let is_call = parsed.command == "CALL";
         if is_call && setting.must_match() {
             return Err(SqlError::MatchOfCall);
@@ -89,7 +90,7 @@ impl Statement {
     }
 
     /// Returns the fault for a statement that the database refuses whatever its values are.
-    pub(in crate::sinks) fn unusable(&self, cause: &str) -> Fault {
+    pub fn unusable(&self, cause: &str) -> Fault {
         Fault::sink_down(format!("{} cannot run: {cause}", self.name))
     }
 }

@@ -3,14 +3,15 @@
 
 use std::collections::BTreeMap;
 
+use jetsink_base::value::DataType;
+use jetsink_disposition::Fault;
+use jetsink_sinks_contract::sql::failure::SqlFailureCause;
+use jetsink_sinks_sql_text::{Grammar, StoreTarget, WrittenStatement};
+
 use super::connection::LedgerConnection;
 use super::statements::Statement;
-use crate::base::value::DataType;
-use crate::disposition::Fault;
-use crate::sinks::table::new_fields::UnwrittenColumns;
-use crate::sinks::table::sql_failure::SqlFailureCause;
-use crate::sinks::table::sql_text::{Grammar, StoreTarget, WrittenStatement};
-use crate::sinks::table::{ColumnType, TableColumn, TableLayout, TableSchema};
+use crate::new_fields::UnwrittenColumns;
+use crate::{ColumnType, TableColumn, TableLayout, TableSchema};
 
 /// A placeholder, and the column that gets its value.
 pub(super) struct StoredParameter<'a> {

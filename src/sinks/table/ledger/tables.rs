@@ -6,18 +6,17 @@
 //! owning pipeline, and has `pruned_until`: the time up to which old entries may have been deleted.
 //! The setting `merge_key` adds a third, the [`MergeTable`].
 
+use jetsink_base::clock::Timestamp;
+use jetsink_diagnostics::{Code, Finding};
+use jetsink_message::envelope::{Identity, SourceNames};
+use jetsink_sinks_sql_text::Grammar;
+
 use super::connection::TextRows;
 use super::entries::{EntryId, stored_identity};
 use super::merge_table::{MERGE_COLUMNS, MERGE_SUFFIX, MergeTable};
 use super::statements::Statement;
-use crate::base::clock::Timestamp;
-use crate::diagnostics::{Code, Finding};
-use crate::message::envelope::{Identity, SourceNames};
-use crate::sinks::table::layout::time_text;
-use crate::sinks::table::sql_text::Grammar;
-use crate::sinks::table::{
-    Dialect, RowVersion, SqlSettings, TableLayout, TableSchema, list, literal, quoted,
-};
+use crate::layout::time_text;
+use crate::{Dialect, RowVersion, SqlSettings, TableLayout, TableSchema, list, literal, quoted};
 
 pub(super) const STATE_SUFFIX: &str = "_state";
 /// How many entries one statement reads, writes or deletes.

@@ -2,12 +2,13 @@
 //! the setting `ledger`. The application owns that table, so each remedy changes jetsink's settings
 //! where possible.
 
-use crate::diagnostics::{Code, Finding};
-use crate::sinks::table::deletes::bucket_key_finding;
-use crate::sinks::table::requirements::{unfit_option, unwritten_required_column};
-use crate::sinks::table::review::short_uuid_keys;
-use crate::sinks::table::sql_text::Grammar;
-use crate::sinks::table::{Dialect, TableLayout, TableSchema};
+use jetsink_diagnostics::{Code, Finding};
+use jetsink_sinks_sql_text::Grammar;
+
+use crate::deletes::bucket_key_finding;
+use crate::requirements::{unfit_option, unwritten_required_column};
+use crate::review::short_uuid_keys;
+use crate::{Dialect, TableLayout, TableSchema};
 
 /// All that the statements for the application's table depend on.
 #[derive(Debug, PartialEq, Eq)]

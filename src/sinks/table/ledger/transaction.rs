@@ -18,6 +18,9 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use jetsink_base::clock::{Clock as _, SystemClock, Timestamp};
+use jetsink_disposition::{Fault, Refusal};
+use jetsink_message::record::{ChangeKind, Record};
 use tokio::time::Instant;
 
 use super::absent_fields::Lacks;
@@ -32,11 +35,8 @@ use super::plan::{BoundMessage, TransactionPlan};
 use super::replica::Misfit;
 use super::session::{LedgerContext, LedgerSession};
 use super::tables::ENTRIES_PER_STATEMENT;
-use crate::base::clock::{Clock as _, SystemClock, Timestamp};
-use crate::disposition::{Fault, Refusal};
-use crate::message::record::{ChangeKind, Record};
-use crate::sinks::table::layout::original_of;
-use crate::sinks::table::{BatchRows, RowVersion, TimePrecision};
+use crate::layout::original_of;
+use crate::{BatchRows, RowVersion, TimePrecision};
 
 /// With more than 64 savepoints, a transaction slows down all sessions of PostgreSQL.
 const MAX_SAVEPOINTS: usize = 50;

@@ -10,10 +10,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use jetsink_disposition::{Fault, Refusal};
 use tokio::time::Instant;
 
 use super::connection::FailureCause;
-use crate::disposition::{Fault, Refusal};
 
 /// The most messages that are remembered. The lowest sequences are kept.
 const CAPACITY: usize = 10_000;

@@ -10,11 +10,11 @@ const DISTANT: Duration = Duration::from_millis(3);
 
 /// The shortest exchange of a session. A busy server can only make an exchange longer.
 #[derive(Default)]
-pub(in crate::sinks) struct Distance(Mutex<Option<Duration>>);
+pub struct Distance(Mutex<Option<Duration>>);
 
 impl Distance {
     /// Times an exchange that takes at least one round trip.
-    pub(in crate::sinks) async fn measure<T>(&self, exchange: impl Future<Output = T>) -> T {
+    pub async fn measure<T>(&self, exchange: impl Future<Output = T>) -> T {
         let began = Instant::now();
         let response = exchange.await;
         let elapsed = began.elapsed();
@@ -23,7 +23,7 @@ impl Distance {
         response
     }
 
-    pub(in crate::sinks) fn is_far(&self) -> bool {
+    pub fn is_far(&self) -> bool {
         self.0.lock().is_some_and(|shortest| shortest >= DISTANT)
     }
 }

@@ -5,19 +5,19 @@ use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use jetsink_disposition::Fault;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{Chain, CommitFailure, Insertion, OptimisticSession, Pause};
-use crate::disposition::Fault;
-use crate::sinks::table::rows::BatchRows;
+use crate::rows::BatchRows;
 
 /// How long the inserted rows keep their locks while their batch does not claim them.
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A session that is busy with an early insert. Dropping it closes the connection.
-pub(in crate::sinks::table) struct EarlyInsert<S> {
+pub(crate) struct EarlyInsert<S> {
     rows: Weak<BatchRows>,
     positions: Range<usize>,
     claim: oneshot::Sender<()>,
@@ -60,10 +60,7 @@ impl<S: OptimisticSession> EarlyInsert<S> {
 impl<S> EarlyInsert<S> {
     /// Returns the session if it is still usable, and whether it has an open transaction with the
     /// `wanted` rows. Otherwise it has no transaction.
-    pub(in crate::sinks::table) async fn finish(
-        self,
-        wanted: Option<&Insertion>,
-    ) -> Option<(S, bool)> {
+    pub(crate) async fn finish(self, wanted: Option<&Insertion>) -> Option<(S, bool)> {
         let is_wanted = wanted.is_some_and(|wanted| {
             self.rows.as_ptr() == Arc::as_ptr(&wanted.rows) && self.positions == wanted.positions
         });

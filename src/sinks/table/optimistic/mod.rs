@@ -18,17 +18,18 @@ use std::sync::atomic::AtomicU8;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use jetsink_disposition::Fault;
+use jetsink_sinks_kit::driver::Call;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-pub(in crate::sinks) use self::distance::Distance;
+pub use self::distance::Distance;
 pub(super) use self::early::EarlyInsert;
-pub(in crate::sinks) use self::waiting::{WaitingBatch, WaitingBatches};
+pub(crate) use self::waiting::WaitingBatch;
+pub use self::waiting::WaitingBatches;
 use super::rows::BatchRows;
 use super::session_slot::{SessionSlot, TakenSession};
-use crate::disposition::Fault;
-use crate::sinks::kit::driver::Call;
 
 /// After an insert in vain, this many calls take the ordinary way.
 const PAUSED_CALLS: u8 = 10;
@@ -38,20 +39,20 @@ const MAX_CHAIN_TIME: Duration = Duration::from_secs(2);
 
 /// The messages of one transaction.
 #[derive(Clone)]
-pub(in crate::sinks) struct Insertion {
-    pub(in crate::sinks) rows: Arc<BatchRows>,
-    pub(in crate::sinks) positions: Range<usize>,
+pub struct Insertion {
+    pub rows: Arc<BatchRows>,
+    pub positions: Range<usize>,
 }
 
 impl Insertion {
-    pub(in crate::sinks) fn is_same(&self, other: &Self) -> bool {
+    pub fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.rows, &other.rows) && self.positions == other.positions
     }
 }
 
 /// Why a `COMMIT` has not succeeded.
 #[derive(Debug)]
-pub(in crate::sinks) enum CommitFailure {
+pub enum CommitFailure {
     /// Certainly nothing is stored.
     RolledBack,
     /// The rows may be stored.
@@ -59,15 +60,15 @@ pub(in crate::sinks) enum CommitFailure {
 }
 
 /// What an early insert has to do with the batches before and after it.
-pub(in crate::sinks) struct Chain {
+pub struct Chain {
     /// Takes the result of the `COMMIT` of the previous batch.
-    pub(in crate::sinks) report: oneshot::Sender<Result<(), CommitFailure>>,
+    pub report: oneshot::Sender<Result<(), CommitFailure>>,
     /// The batch that probably follows. A session can prepare it while the server works.
-    pub(in crate::sinks) upcoming: Option<Insertion>,
+    pub upcoming: Option<Insertion>,
 }
 
 /// A session that can insert optimistically.
-pub(in crate::sinks) trait OptimisticSession: Send + 'static {
+pub trait OptimisticSession: Send + 'static {
     /// Whether the server is distant, and [`insert_all`](Self::insert_all) would store these rows
     /// as the ordinary way does.
     fn suits(&self, insertion: &Insertion) -> bool;
@@ -88,8 +89,8 @@ pub(in crate::sinks) trait OptimisticSession: Send + 'static {
 
 /// The optimistic inserts into one table.
 #[derive(Default)]
-pub(in crate::sinks) struct OptimisticInserts {
-    pub(in crate::sinks) waiting: WaitingBatches,
+pub struct OptimisticInserts {
+    pub waiting: WaitingBatches,
     pause: Pause,
     /// The time from which the running chain of transactions takes no further batch.
     chain_ends: Mutex<Option<Instant>>,
@@ -100,7 +101,7 @@ impl OptimisticInserts {
     ///
     /// # Errors
     /// The result of the `COMMIT` is unknown.
-    pub(in crate::sinks) async fn store<S: OptimisticSession>(
+    pub async fn store<S: OptimisticSession>(
         &self,
         slot: &SessionSlot<S>,
         rows: &Arc<BatchRows>,

@@ -8,20 +8,16 @@ use super::Insertion;
 
 /// The waiting batches of one table, by the stream sequence of their first message.
 #[derive(Default)]
-pub(in crate::sinks) struct WaitingBatches(Mutex<BTreeMap<u64, Insertion>>);
+pub struct WaitingBatches(Mutex<BTreeMap<u64, Insertion>>);
 
 /// Keeps a batch among the waiting ones until it is dropped.
-pub(in crate::sinks) struct WaitingBatch<'a> {
+pub(crate) struct WaitingBatch<'a> {
     batches: &'a WaitingBatches,
     first_sequence: u64,
 }
 
 impl WaitingBatches {
-    pub(in crate::sinks::table) fn add(
-        &self,
-        first_sequence: u64,
-        insertion: Insertion,
-    ) -> WaitingBatch<'_> {
+    pub(crate) fn add(&self, first_sequence: u64, insertion: Insertion) -> WaitingBatch<'_> {
         self.0.lock().insert(first_sequence, insertion);
         WaitingBatch {
             batches: self,

@@ -11,17 +11,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_delivery::SinkLimits;
+use jetsink_disposition::{Fault, Refusal};
+use jetsink_message::envelope::Identity;
+use jetsink_sinks_kit::driver::Call;
 use parking_lot::Mutex;
 
 use super::Database;
-use crate::base::clock::Timestamp;
-use crate::delivery::SinkLimits;
-use crate::disposition::{Fault, Refusal};
-use crate::message::envelope::Identity;
-use crate::sinks::kit::driver::Call;
-use crate::sinks::table::lookup::StoredMessage;
-use crate::sinks::table::rows::BatchRows;
-use crate::sinks::table::version::RowVersion;
+use crate::lookup::StoredMessage;
+use crate::rows::BatchRows;
+use crate::version::RowVersion;
 
 /// The state that attempts at one table leave for later attempts.
 #[derive(Default)]

@@ -13,19 +13,20 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
+use jetsink_delivery::{BoxFuture, WriteBatch};
+use jetsink_disposition::{Destination, Fault, Refusal};
+use jetsink_message::envelope::Identity;
+use jetsink_message::record::Record;
+use jetsink_sinks_kit::driver::{Call, Grouping, Writer};
+
 use super::attempt::StoreAttempt;
 use super::keyed::{KeyedTable, lost_original_refusal};
 use super::{BoundStream, OpenTable, TableSink};
-use crate::delivery::{BoxFuture, WriteBatch};
-use crate::disposition::{Destination, Fault, Refusal};
-use crate::message::envelope::Identity;
-use crate::message::record::Record;
-use crate::sinks::kit::driver::{Call, Grouping, Writer};
-use crate::sinks::table::encoder::RowEncoder;
-use crate::sinks::table::history::TableHistory;
-use crate::sinks::table::optimistic::{Insertion, WaitingBatch};
-use crate::sinks::table::rows::BatchRows;
-use crate::sinks::table::version::Rank;
+use crate::encoder::RowEncoder;
+use crate::history::TableHistory;
+use crate::optimistic::{Insertion, WaitingBatch};
+use crate::rows::BatchRows;
+use crate::version::Rank;
 
 /// The approximate memory limit for the rows of a batch. It applies if expressions or the setting
 /// `rows` can make rows larger than their messages. Further messages wait for the next write.

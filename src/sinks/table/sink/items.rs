@@ -12,20 +12,21 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_base::value::DataType;
+use jetsink_disposition::{Fault, Refusal};
+use jetsink_sinks_kit::driver::Call;
+
 use super::Database;
 use super::attempt::StoreAttempt;
-use crate::base::clock::Timestamp;
-use crate::base::value::DataType;
-use crate::disposition::{Fault, Refusal};
-use crate::sinks::kit::driver::Call;
-use crate::sinks::table::deletes::Replacement;
-use crate::sinks::table::dialect::Dialect;
-use crate::sinks::table::layout::{DELETED, TableLayout, time_text};
-use crate::sinks::table::lookup::MAX_CONDITION_BYTES;
-use crate::sinks::table::parents::ParentVersion;
-use crate::sinks::table::rows::BatchRows;
-use crate::sinks::table::sql::quoted;
-use crate::sinks::table::version::RowVersion;
+use crate::deletes::Replacement;
+use crate::dialect::Dialect;
+use crate::layout::{DELETED, TableLayout, time_text};
+use crate::lookup::MAX_CONDITION_BYTES;
+use crate::parents::ParentVersion;
+use crate::rows::BatchRows;
+use crate::sql::quoted;
+use crate::version::RowVersion;
 
 /// How many parents one statement or transaction names.
 const PARENTS_PER_REQUEST: usize = 200;

@@ -11,21 +11,21 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_delivery::{OlderStream, SinkNotice, StreamHistory, StreamUnavailable, WriteBatch};
+use jetsink_disposition::{Fault, Refusal};
+use jetsink_message::envelope::Identity;
 use tokio::time::timeout;
 use tracing::warn;
 
 use super::attempt::StoreAttempt;
 use super::other_streams::other_stream_refusal;
 use super::{BoundStream, Database, OpenTable, TableSink};
-use crate::delivery::{OlderStream, SinkNotice, StreamHistory, StreamUnavailable, WriteBatch};
-use crate::disposition::{Fault, Refusal};
-use crate::message::envelope::Identity;
-use crate::sinks::table::deletes::Replacement;
-use crate::sinks::table::epochs::{Epoch, EpochQuery, Epochs};
-use crate::sinks::table::history::{RankedMessage, TableHistory, WriteVerdict};
-use crate::sinks::table::layout::original_of;
-use crate::sinks::table::rows::BatchRows;
-use crate::sinks::table::version::Rank;
+use crate::deletes::Replacement;
+use crate::epochs::{Epoch, EpochQuery, Epochs};
+use crate::history::{RankedMessage, TableHistory, WriteVerdict};
+use crate::layout::original_of;
+use crate::rows::BatchRows;
+use crate::version::Rank;
 
 /// The timeout for a scan that jetsink can do without.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(10);

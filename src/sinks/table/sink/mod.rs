@@ -23,6 +23,15 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures_util::future::join_all;
+use jetsink_base::clock::Timestamp;
+use jetsink_delivery::{
+    BoxFuture, Guarantee, Memory, OlderStream, Rehearsal, Sink, SinkNotice, SinkNotices,
+    SinkProfile, StreamHistory, Turn, WriteBatch, WriteReport,
+};
+use jetsink_disposition::{Destination, Fault, Refusal};
+use jetsink_message::envelope::{Identity, SourceNames};
+use jetsink_message::record::{PayloadMode, Record};
+use jetsink_sinks_kit::driver::{self, Call};
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use tokio::time::timeout;
@@ -40,23 +49,14 @@ use super::routing::TableRouter;
 use super::rows::BatchRows;
 use super::sql_settings::{SqlSettings, SqlSinkProfile};
 use super::version::RowVersion;
-use crate::base::clock::Timestamp;
-use crate::delivery::{
-    BoxFuture, Guarantee, Memory, OlderStream, Rehearsal, Sink, SinkNotice, SinkNotices,
-    SinkProfile, StreamHistory, Turn, WriteBatch, WriteReport,
-};
-use crate::disposition::{Destination, Fault, Refusal};
-use crate::message::envelope::{Identity, SourceNames};
-use crate::message::record::{PayloadMode, Record};
-use crate::sinks::kit::driver::{self, Call};
 
 /// The result of a query. `None` is NULL, or a value that is no integer.
-pub(in crate::sinks) type IntegerRows = Vec<Vec<Option<i64>>>;
+pub type IntegerRows = Vec<Vec<Option<i64>>>;
 
 /// The result of inserting a copy of a stored row and rolling back. This test tells a table that
 /// refuses everything from bad messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::sinks) enum TestRow {
+pub enum TestRow {
     Accepted,
     /// A unique index already has the row's value, as is expected if the table has a primary key of
     /// its own. The row has passed the column types, `NOT NULL`, `CHECK` and the triggers before
@@ -67,7 +67,7 @@ pub(in crate::sinks) enum TestRow {
 
 /// A connection to one table of a database.
 #[async_trait]
-pub(in crate::sinks) trait Database: Send + Sync {
+pub trait Database: Send + Sync {
     /// Returns whether a trigger can run for a row that the table has already.
     fn has_triggers(&self) -> bool {
         false
@@ -150,7 +150,7 @@ pub(in crate::sinks) trait Database: Send + Sync {
 }
 
 /// Writes each message into the rows of a table.
-pub(in crate::sinks) struct TableSink {
+pub(crate) struct TableSink {
     profile: SqlSinkProfile,
     dialect: Dialect<'static>,
     tables: Vec<OpenTable>,
@@ -224,7 +224,7 @@ struct BoundStream {
 impl TableSink {
     /// Creates the sink. `databases` has a connection for each of [`TableSettings::each_table`],
     /// followed with `parent_key` by a connection for each table of parents.
-    pub(in crate::sinks) fn new(
+    pub(crate) fn new(
         mut databases: Vec<Box<dyn Database>>,
         sink: &dyn SqlSettings,
         source: &Arc<SourceNames>,

@@ -5,14 +5,15 @@
 
 use std::sync::Arc;
 
+use jetsink_base::clock::Timestamp;
+use jetsink_disposition::{Fault, Refusal};
+use jetsink_message::envelope::Envelope;
+use jetsink_sinks_kit::driver::Call;
+
 use super::keyed::KeyedTable;
-use crate::base::clock::Timestamp;
-use crate::disposition::{Fault, Refusal};
-use crate::message::envelope::Envelope;
-use crate::sinks::kit::driver::Call;
-use crate::sinks::table::layout::original_of;
-use crate::sinks::table::rows::BatchRows;
-use crate::sinks::table::version::RowVersion;
+use crate::layout::original_of;
+use crate::rows::BatchRows;
+use crate::version::RowVersion;
 
 /// A message that competes with the row of another stream.
 #[derive(Clone, Copy, Debug)]

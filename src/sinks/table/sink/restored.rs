@@ -9,17 +9,17 @@
 use std::collections::{BTreeSet, HashMap};
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use jetsink_base::clock::Timestamp;
+use jetsink_delivery::WriteBatch;
+use jetsink_disposition::Fault;
+use jetsink_message::envelope::{Headers, Identity};
 use parking_lot::Mutex;
 
 use super::TableSink;
 use super::keyed::{KeyedTable, unavailable};
-use crate::base::clock::Timestamp;
-use crate::delivery::WriteBatch;
-use crate::disposition::Fault;
-use crate::message::envelope::{Headers, Identity};
-use crate::sinks::table::epochs::Epochs;
-use crate::sinks::table::history::{CONCURRENCY, RestoredRanks, TableHistory};
-use crate::sinks::table::version::Rank;
+use crate::epochs::Epochs;
+use crate::history::{CONCURRENCY, RestoredRanks, TableHistory};
+use crate::version::Rank;
 
 /// This many of the oldest rows, and as many of the newest, are checked for restored messages that
 /// rank as new.

@@ -1,40 +1,40 @@
 //! The settings for an S3 access key, which consists of an id and a secret. Their files or
 //! variables are read for each new client, so a rotated key needs no restart.
 
+use jetsink_base::error::chain;
+use jetsink_base::secret::SecretSource;
+use jetsink_base::secret_setting;
+use jetsink_base::value::Checks;
 use object_store::aws::AwsCredential;
 
 use super::client::configured_key;
-use crate::base::error::chain;
-use crate::base::secret::SecretSource;
-use crate::base::value::Checks;
-use crate::base::value::secret::secret_setting;
 
 secret_setting! {
-    pub(in crate::sinks) AccessKeyId, "the access key id, instead of `access_key_id`":
+    pub AccessKeyId, "the access key id, instead of `access_key_id`":
     "access_key_id_file", "access_key_id_env", "access_key_id_credential"
 }
 
 secret_setting! {
-    pub(in crate::sinks) SecretAccessKey, "the secret access key":
+    pub SecretAccessKey, "the secret access key":
     "secret_access_key_file", "secret_access_key_env", "secret_access_key_credential"
 }
 
 /// The settings for both parts of a key.
-pub(in crate::sinks) struct AccessKey<'a> {
+pub struct AccessKey<'a> {
     /// The id, if the configuration itself has it.
-    pub(in crate::sinks) written_id: Option<&'a str>,
-    pub(in crate::sinks) id: &'a AccessKeyId,
-    pub(in crate::sinks) secret: &'a SecretAccessKey,
+    pub written_id: Option<&'a str>,
+    pub id: &'a AccessKeyId,
+    pub secret: &'a SecretAccessKey,
 }
 
 impl AccessKey<'_> {
-    pub(in crate::sinks) fn has_id(&self) -> bool {
+    pub fn has_id(&self) -> bool {
         self.written_id.is_some() || self.id.source().is_some()
     }
 
     /// Reports an id that is set twice, and a key that lacks its id or its secret. The reported
     /// names of the settings begin with `prefix`.
-    pub(in crate::sinks) fn check(&self, prefix: &str, checks: &mut Checks<'_>) {
+    pub fn check(&self, prefix: &str, checks: &mut Checks<'_>) {
         let id = format!("{prefix}access_key_id");
         checks.require(
             self.written_id.is_none() || self.id.source().is_none(),
@@ -52,7 +52,7 @@ impl AccessKey<'_> {
 
     /// Reads the current key. Returns `None` if no key is configured. Errors name the
     /// configuration's `section`.
-    pub(in crate::sinks) fn read(&self, section: &str) -> Result<Option<AwsCredential>, String> {
+    pub fn read(&self, section: &str) -> Result<Option<AwsCredential>, String> {
         let read = |source: Option<SecretSource>, part: &str| {
             let value = source.map(|source| source.read()).transpose();
             value.map_err(|error| {

@@ -4,19 +4,19 @@
 use std::error::Error as _;
 use std::sync::Arc;
 
+use jetsink_base::secret::Secret;
+use jetsink_base::variable;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, AwsCredential, Checksum};
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::{ObjectStore, RetryConfig, StaticCredentialProvider};
 
 use super::transport::Connector;
-use crate::base::secret::Secret;
-use crate::base::variable;
-use crate::sinks::kit::cloud_variables::{self, InvalidVariable};
+use crate::cloud_variables::{self, InvalidVariable};
 
 /// Which checksum an upload to S3 has.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(in crate::sinks) enum Checksums {
+pub enum Checksums {
     /// None, unless `AWS_CHECKSUM_ALGORITHM` names one.
     #[default]
     Default,
@@ -25,11 +25,7 @@ pub(in crate::sinks) enum Checksums {
 }
 
 /// The server-side encryption of an upload. The KMS variants can name the id of a key.
-#[cfg_attr(
-    not(feature = "iceberg"),
-    expect(dead_code, reason = "only Iceberg catalogs choose an encryption")
-)]
-pub(in crate::sinks) enum S3Encryption {
+pub enum S3Encryption {
     Managed,
     Kms(Option<String>),
     DualLayerKms(Option<String>),
@@ -57,20 +53,20 @@ impl S3Encryption {
 }
 
 /// The settings of a sink that override the environment variables `AWS_…`.
-pub(in crate::sinks) struct S3Options<'a> {
-    pub(in crate::sinks) endpoint: Option<&'a str>,
-    pub(in crate::sinks) region: Option<&'a str>,
+pub struct S3Options<'a> {
+    pub endpoint: Option<&'a str>,
+    pub region: Option<&'a str>,
     /// Applies if neither `region` nor the variables name a region.
-    pub(in crate::sinks) default_region: Option<&'a str>,
-    pub(in crate::sinks) key: Option<AwsCredential>,
-    pub(in crate::sinks) checksums: Checksums,
-    pub(in crate::sinks) encryption: Option<S3Encryption>,
+    pub default_region: Option<&'a str>,
+    pub key: Option<AwsCredential>,
+    pub checksums: Checksums,
+    pub encryption: Option<S3Encryption>,
 }
 
 /// The settings and variables of a bucket do not fit together.
 #[derive(Debug, thiserror::Error)]
 #[error("{cause}; check {variables}")]
-pub(in crate::sinks) struct BucketClientError {
+pub struct BucketClientError {
     cause: String,
     variables: &'static str,
 }
@@ -85,7 +81,7 @@ impl From<InvalidVariable> for BucketClientError {
 }
 
 impl Connector {
-    pub(in crate::sinks) fn open_s3(
+    pub fn open_s3(
         self,
         options: S3Options<'_>,
         bucket: &str,
@@ -133,7 +129,7 @@ impl Connector {
         into_client(store, "the variables AWS_…")
     }
 
-    pub(in crate::sinks) fn open_google(
+    pub fn open_google(
         self,
         builder: GoogleCloudStorageBuilder,
         bucket: &str,
@@ -147,7 +143,7 @@ impl Connector {
         into_client(store, "the variable GOOGLE_SERVICE_ACCOUNT")
     }
 
-    pub(in crate::sinks) fn open_azure(
+    pub fn open_azure(
         self,
         builder: MicrosoftAzureBuilder,
         container: &str,

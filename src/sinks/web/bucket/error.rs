@@ -2,12 +2,12 @@
 
 use std::error::Error as StdError;
 
+use jetsink_diagnostics::Detail;
+use jetsink_disposition::Fault;
 use object_store::Error;
 use object_store::client::{HttpError, HttpErrorKind};
 
 use super::transport::Busy;
-use crate::diagnostics::Detail;
-use crate::disposition::Fault;
 
 /// For each cloud, the URL paths of its metadata service, which the client asks when no credentials
 /// are configured, and the remedy if that request fails.
@@ -33,7 +33,7 @@ const MAX_ERROR_CHARS: usize = 300;
 
 /// Classifies an error of the client, and adds advice. `address` tells the user where the bucket is
 /// configured, such as the name of a setting.
-pub(in crate::sinks) fn fault(error: &Error, address: &str) -> Fault {
+pub fn fault(error: &Error, address: &str) -> Fault {
     if let Some(busy) = causes(error).find_map(|cause| cause.downcast_ref::<Busy>()) {
         return Fault::Throttled {
             detail: busy.to_string().into(),
@@ -78,7 +78,7 @@ pub(in crate::sinks) fn fault(error: &Error, address: &str) -> Fault {
 }
 
 /// Whether the key lacks a permission, or is wrong.
-pub(in crate::sinks) fn is_denied(error: &Error) -> bool {
+pub fn is_denied(error: &Error) -> bool {
     matches!(
         error,
         Error::PermissionDenied { .. } | Error::Unauthenticated { .. }
@@ -87,13 +87,13 @@ pub(in crate::sinks) fn is_denied(error: &Error) -> bool {
 }
 
 /// Whether the store has refused an upload for its missing checksum, as S3 does with Object Lock.
-pub(in crate::sinks) fn demands_checksum(error: &Error) -> bool {
+pub fn demands_checksum(error: &Error) -> bool {
     let text = error.to_string().to_ascii_lowercase();
     has_status(error, 400) && (text.contains("content-md5") || text.contains("x-amz-checksum"))
 }
 
 /// Whether the object must be restored before it can be read.
-pub(in crate::sinks) fn is_archived(error: &Error) -> bool {
+pub fn is_archived(error: &Error) -> bool {
     let text = error.to_string();
     ARCHIVED
         .iter()
@@ -102,7 +102,7 @@ pub(in crate::sinks) fn is_archived(error: &Error) -> bool {
 
 /// Whether the error comes from a response with this HTTP status. The text has to be searched,
 /// because the library has no error variant for most statuses, nor for any status of a listing.
-pub(in crate::sinks) fn has_status(error: &Error, status: u16) -> bool {
+pub fn has_status(error: &Error, status: u16) -> bool {
     error
         .to_string()
         .contains(&format!("status code: {status}"))
@@ -113,7 +113,7 @@ fn causes(error: &Error) -> impl Iterator<Item = &(dyn StdError + 'static)> {
 }
 
 /// Returns a one-line description: the message of an XML response, or else the innermost cause.
-pub(in crate::sinks) fn one_line(error: &Error) -> String {
+pub fn one_line(error: &Error) -> String {
     let text = causes(error)
         .last()
         .map_or_else(|| error.to_string(), ToString::to_string);

@@ -6,11 +6,9 @@ mod error;
 mod listing;
 mod transport;
 
-pub(in crate::sinks) use access_key::{AccessKey, AccessKeyId, SecretAccessKey};
-#[cfg(feature = "iceberg")]
-pub(in crate::sinks) use client::S3Encryption;
-pub(in crate::sinks) use client::{Checksums, S3Options};
-#[cfg(feature = "iceberg")]
-pub(in crate::sinks) use error::has_status;
-pub(in crate::sinks) use error::{demands_checksum, fault, is_archived, is_denied, one_line};
-pub(in crate::sinks) use transport::Connector;
+pub use access_key::{AccessKey, AccessKeyId, SecretAccessKey};
+pub use client::S3Encryption;
+pub use client::{Checksums, S3Options};
+pub use error::has_status;
+pub use error::{demands_checksum, fault, is_archived, is_denied, one_line};
+pub use transport::Connector;

@@ -6,6 +6,10 @@ use std::error::Error as StdError;
 use std::time::Duration;
 
 use axum::http::Uri;
+use jetsink_base::tls::VerifyMode;
+use jetsink_base::value::Url;
+use jetsink_delivery::BoxFuture;
+use jetsink_sinks_kit::tls::TlsFiles;
 use object_store::ClientConfigKey;
 use object_store::client::{
     ClientOptions, HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
@@ -14,10 +18,7 @@ use object_store::client::{
 use reqwest::{Client, StatusCode, redirect};
 
 use super::listing::without_invalid_keys;
-use crate::base::value::Url;
-use crate::delivery::BoxFuture;
-use crate::sinks::kit::tls::{TlsFiles, VerifyMode};
-use crate::sinks::kit::web;
+use crate::transport as web;
 
 /// The connect timeout for the machine's credential service. It is short, because that service has
 /// a link-local address at which nothing responds outside a cloud.
@@ -40,7 +41,7 @@ struct ProxyFailure {
 
 /// Makes the HTTP clients of one store.
 #[derive(Clone, Debug)]
-pub(in crate::sinks) struct Connector {
+pub struct Connector {
     remote: Transport,
     /// The transport for the credential service of the machine or the container. It uses no proxy,
     /// which would obtain its own credentials.
@@ -50,11 +51,7 @@ pub(in crate::sinks) struct Connector {
 impl Connector {
     /// Builds the HTTP clients for the sink of this name. Fails if a TLS file or the proxy cannot
     /// be used.
-    pub(in crate::sinks) fn new(
-        sink: &'static str,
-        tls: &TlsFiles,
-        proxy: Option<&Url>,
-    ) -> Result<Self, String> {
+    pub fn new(sink: &'static str, tls: &TlsFiles, proxy: Option<&Url>) -> Result<Self, String> {
         let remote = web::client(sink, tls, proxy)?;
         let local = Client::builder()
             .tls_backend_preconfigured(tls.client(sink, VerifyMode::Host)?)

@@ -91,7 +91,7 @@ proptest! {
     #[test]
     fn the_signed_bytes_are_canonical_json(message in message()) {
         let text = String::from_utf8(bytes_of(&message)).unwrap();
-        prop_assert_eq!(crate::base::json::Object::parse(text.as_bytes(), usize::MAX).unwrap().canonical(), text);
+        prop_assert_eq!(jetsink_base::json::Object::parse(text.as_bytes(), usize::MAX).unwrap().canonical(), text);
     }
 
     #[test]

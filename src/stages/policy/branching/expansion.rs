@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::{Container, KeywordScope, NAME_KEYWORDS, SchemaGraph, visit};
 
 /// The cost assumes that no branch fails early, so the limit leaves room for wide, nested unions.
-pub(in crate::stages::policy) const MAX_CHECKS: u64 = 10_000_000;
+pub(in crate::policy) const MAX_CHECKS: u64 = 10_000_000;
 
 /// The cost of one schema for each type of value. Any other value costs at most as much.
 #[derive(Clone, Copy, Default)]
@@ -32,7 +32,7 @@ impl Cost {
 }
 
 /// If the schema costs more than [`MAX_CHECKS`], the innermost place that does, as a JSON pointer.
-pub(in crate::stages::policy) fn find_expansion(schema: &Value) -> Option<String> {
+pub(in crate::policy) fn find_expansion(schema: &Value) -> Option<String> {
     let graph = SchemaGraph::of(schema);
     let count = graph.nodes.len();
     let mut order = Vec::new();

@@ -3,10 +3,11 @@
 
 use std::fmt;
 
+use jetsink_base::json::{self, MAX_DEPTH};
+use jetsink_base::position::Position;
+
 use super::Encoding;
 use super::debezium::EventError;
-use crate::base::json::{self, MAX_DEPTH};
-use crate::base::position::Position;
 
 /// Completes "the payload looks like …" for a payload that begins with a zero byte and a four-byte
 /// schema id. Ids are far below 2²⁴, so the second byte is zero too.

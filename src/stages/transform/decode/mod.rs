@@ -22,13 +22,16 @@ mod tests;
 use std::borrow::Cow;
 use std::fmt;
 
+use jetsink_base::text::counted;
+
+pub(crate) use self::debezium::DebeziumEvent;
 use self::debezium::EventError;
-pub(crate) use self::debezium::{DebeziumEvent, DebeziumKind, DebeziumOrigin, ReplicaEvents};
+pub use self::debezium::{DebeziumKind, DebeziumOrigin, ReplicaEvents};
 pub(crate) use self::error::DecodeError;
 use self::error::DecodeFailure;
-pub(crate) use self::protobuf::{MessageType, NotInSchema, SchemaError, UnknownFields};
+pub use self::protobuf::NotInSchema;
+pub(crate) use self::protobuf::{MessageType, SchemaError, UnknownFields};
 pub(crate) use self::settings::{DecodeSettings, Encoding, ProtobufSettings};
-use crate::base::text::counted;
 
 /// The steps of one rule's `decode`.
 #[derive(Debug)]

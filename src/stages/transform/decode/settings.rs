@@ -3,10 +3,9 @@
 use std::fmt;
 use std::path::PathBuf;
 
+use jetsink_base::value::Checks;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-
-use crate::base::value::Checks;
 
 /// The validated decoding settings of one transform rule.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,10 +5,10 @@ use std::io;
 
 use base64::display::Base64Display;
 use base64::prelude::BASE64_STANDARD;
+use jetsink_base::json::MAX_DEPTH;
 use serde::Serialize;
 
 use super::error::DecodeCause;
-use crate::base::json::MAX_DEPTH;
 
 /// Saves the first reallocations of a usual body.
 const INITIAL_CAPACITY: usize = 1024;

@@ -1,16 +1,17 @@
 //! Matches the names of a path in another letter case, so that a producer that writes `Email` does
 //! not escape the mask of `email`. That happens only in an object that lacks the exact key.
 
+use jetsink_base::json::{Member, Members};
+
 use super::{EditStep, KeySearch};
-use crate::base::json::{Member, Members};
 
 /// The exceptions of one path from matching in another letter case.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(in crate::stages::transform) struct CaseExceptions {
+pub(in crate::transform) struct CaseExceptions {
     /// The names in the path that match only exactly.
-    pub(in crate::stages::transform) exact_names: Vec<String>,
+    pub(in crate::transform) exact_names: Vec<String>,
     /// The keys that belong to another path or step of the rule.
-    pub(in crate::stages::transform) reserved_keys: Vec<String>,
+    pub(in crate::transform) reserved_keys: Vec<String>,
 }
 
 /// How a step selects a member.
@@ -74,7 +75,7 @@ impl<'a> Selector<'a> {
 
 impl EditStep {
     /// The name that the step looks for, unless it has `~`.
-    pub(in crate::stages::transform) fn plain_name(&self) -> Option<&str> {
+    pub(in crate::transform) fn plain_name(&self) -> Option<&str> {
         match self {
             Self::Field(name)
             | Self::Search(KeySearch {
@@ -87,7 +88,7 @@ impl EditStep {
     }
 
     /// This step with `~` before its name.
-    pub(in crate::stages::transform) fn in_any_case(&self) -> Self {
+    pub(in crate::transform) fn in_any_case(&self) -> Self {
         match self.plain_name() {
             Some(name) => Self::Search(KeySearch {
                 name: name.to_owned(),
@@ -100,7 +101,7 @@ impl EditStep {
 }
 
 /// Whether the names differ at most in the case of their letters.
-pub(in crate::stages::transform) fn has_same_letters(one: &str, other: &str) -> bool {
+pub(in crate::transform) fn has_same_letters(one: &str, other: &str) -> bool {
     if one.is_ascii() && other.is_ascii() {
         return one.eq_ignore_ascii_case(other);
     }
@@ -108,6 +109,6 @@ pub(in crate::stages::transform) fn has_same_letters(one: &str, other: &str) -> 
 }
 
 /// The letters that all spellings of a name share.
-pub(in crate::stages::transform) fn folded(name: &str) -> impl Iterator<Item = char> {
+pub(in crate::transform) fn folded(name: &str) -> impl Iterator<Item = char> {
     name.chars().flat_map(char::to_lowercase)
 }

@@ -1,7 +1,7 @@
 //! Sets, replaces and removes values in JSON. The edits work on the text, so that all other values
 //! keep their order and spelling. A *member* is a field of an object or an item of an array.
 //!
-//! The input is [strict](crate::base::json::strict) JSON without white space around it. Each edit
+//! The input is [strict](jetsink_base::json::strict) JSON without white space around it. Each edit
 //! is one pass, which copies the text and splices the changes in. A parameter `start` is the offset
 //! of a nested value in the whole document.
 
@@ -14,11 +14,12 @@ mod tests;
 use std::borrow::Cow;
 use std::ops::Range;
 
+use jetsink_base::json::{self, Member, Members};
+use jetsink_message::record::PathStep;
+
 pub(super) use self::case::{CaseExceptions, folded, has_same_letters};
 use self::case::{Selection, Selector};
 pub(super) use self::only::only;
-use crate::base::json::{self, Member, Members};
-use crate::message::record::PathStep;
 
 /// One step of a path into a document.
 #[derive(Clone, Debug, PartialEq, Eq)]

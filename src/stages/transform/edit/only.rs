@@ -1,15 +1,13 @@
 //! Implements the transform step `only`: keeps the JSON values at the listed paths, and drops all
 //! other values.
 
+use jetsink_base::json::Members;
+
 use super::{EditError, EditStep};
-use crate::base::json::Members;
 
 /// Returns the document with only the values at `paths`, and the objects and arrays around them.
 /// The paths must not contain `..name`, the search at any depth.
-pub(in crate::stages::transform) fn only(
-    json: &str,
-    paths: &[&[EditStep]],
-) -> Result<String, EditError> {
+pub(in crate::transform) fn only(json: &str, paths: &[&[EditStep]]) -> Result<String, EditError> {
     let mut kept = String::new();
     copy(json, paths, &mut kept)?;
     Ok(kept)

@@ -3,14 +3,14 @@
 
 use std::borrow::Cow;
 
+use jetsink_base::reason::ReasonCode;
+use jetsink_delivery::Rejection;
 use tracing::warn;
 
 use super::{MessageDraft, RuleRun};
-use crate::base::reason::ReasonCode;
-use crate::delivery::Rejection;
-use crate::stages::transform::changes;
-use crate::stages::transform::decode::{DebeziumEvent, DecodeError, PayloadDecoder, ReplicaEvents};
-use crate::stages::transform::edit::EditError;
+use crate::transform::changes;
+use crate::transform::decode::{DebeziumEvent, DecodeError, PayloadDecoder, ReplicaEvents};
+use crate::transform::edit::EditError;
 
 impl RuleRun<'_> {
     /// Decodes the body of `draft` in place. Returns the number of Protobuf fields that were

@@ -3,9 +3,10 @@
 //! Such a delete must pass, because its values can be made up, and the sink can have an earlier
 //! version of its row. But a sink without a key would store those values.
 
+use jetsink_message::record::{Doubt, Record};
+
 use super::{MessageDraft, RuleRun, into_bytes};
-use crate::message::record::{Doubt, Record};
-use crate::stages::transform::filter::WhereFilter;
+use crate::transform::filter::WhereFilter;
 
 impl RuleRun<'_> {
     /// Whether the decoded message is a delete with a row that the sink must not get.

@@ -18,6 +18,11 @@ use std::fmt::Display;
 use std::sync::Once;
 
 use bytes::Bytes;
+use jetsink_base::subject::SubjectPattern;
+use jetsink_delivery::{Effect, Rejection};
+use jetsink_message::envelope::Envelope;
+use jetsink_message::expression::{Expression, Failure};
+use jetsink_message::record::{Change, ChangeKind, Content, PathStep, Record, follow};
 
 pub(super) use self::rejection::expression_rejection;
 pub(super) use self::reshaping::expects_deletes;
@@ -31,12 +36,7 @@ use super::hash::HashKey;
 use super::selection::KeptFields;
 use super::settings::{FieldAssignment, RuleSettings};
 use super::trace::StepTrace;
-use crate::base::subject::SubjectPattern;
-use crate::delivery::{Effect, Rejection};
-use crate::message::envelope::Envelope;
-use crate::message::expression::{Expression, Failure};
-use crate::message::record::{Change, ChangeKind, Content, PathStep, Record, follow};
-use crate::stages::watch::{PathCounters, SampleWeight};
+use crate::watch::{PathCounters, SampleWeight};
 
 /// The settings and the key that all rules share.
 #[derive(Debug)]

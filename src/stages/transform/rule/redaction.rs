@@ -5,17 +5,17 @@ use std::borrow::Cow;
 use std::fmt::Display;
 
 use bytes::Bytes;
+use jetsink_base::position::Position;
+use jetsink_base::text::counted;
+use jetsink_delivery::Rejection;
+use jetsink_message::envelope::Headers;
+use jetsink_message::record::Record;
 
 use super::{RuleRun, TransformRule};
-use crate::base::position::Position;
-use crate::base::text::counted;
-use crate::delivery::Rejection;
-use crate::message::envelope::Headers;
-use crate::message::record::Record;
-use crate::stages::transform::edit::{self, CaseExceptions, EditError, EditStep, Edited};
-use crate::stages::transform::headers::{self, KV_OPERATION};
-use crate::stages::transform::settings::RedactionMethod;
-use crate::stages::transform::target::EditTarget;
+use crate::transform::edit::{self, CaseExceptions, EditError, EditStep, Edited};
+use crate::transform::headers::{self, KV_OPERATION};
+use crate::transform::settings::RedactionMethod;
+use crate::transform::target::EditTarget;
 
 const MASK: &str = "***";
 const MASK_AS_JSON: &str = "\"***\"";

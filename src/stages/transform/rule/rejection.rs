@@ -2,13 +2,14 @@
 
 use std::fmt::Display;
 
+use jetsink_base::position::Position;
+use jetsink_base::reason::{ErrorType, ReasonCode, Stage};
+use jetsink_delivery::Rejection;
+use jetsink_message::expression::Failure;
+use jetsink_message::record::Record;
+
 use super::RuleRun;
-use crate::base::position::Position;
-use crate::base::reason::{ErrorType, ReasonCode, Stage};
-use crate::delivery::Rejection;
-use crate::message::expression::Failure;
-use crate::message::record::Record;
-use crate::stages::transform::edit::EditError;
+use crate::transform::edit::EditError;
 
 impl RuleRun<'_> {
     /// Returns the rejection for a step whose expression could not be evaluated.
@@ -56,7 +57,7 @@ impl RuleRun<'_> {
 }
 
 /// The rejection of a message for which the expression of the setting `key` has failed.
-pub(in crate::stages::transform) fn expression_rejection(
+pub(in crate::transform) fn expression_rejection(
     key: impl Display,
     failure: &Failure,
     record: &Record,

@@ -5,14 +5,15 @@
 use std::borrow::Cow;
 use std::fmt::Display;
 
+use jetsink_base::reason::ReasonCode;
+use jetsink_delivery::Rejection;
+use jetsink_message::envelope::Headers;
+use jetsink_message::expression::{Expression, Literal};
+use jetsink_message::record::Record;
+
 use super::RuleRun;
-use crate::base::reason::ReasonCode;
-use crate::delivery::Rejection;
-use crate::message::envelope::Headers;
-use crate::message::expression::{Expression, Literal};
-use crate::message::record::Record;
-use crate::stages::transform::decode::DecodeSettings;
-use crate::stages::transform::headers::{self, BodyChange, KV_OPERATION};
+use crate::transform::decode::DecodeSettings;
+use crate::transform::headers::{self, BodyChange, KV_OPERATION};
 
 impl RuleRun<'_> {
     /// Drops the fields that `only` does not list. Takes and returns the body as edited so far;
@@ -77,7 +78,7 @@ impl RuleRun<'_> {
 
 /// Whether a `payload` expression applies to deletes too: it ignores the payload, compares it with
 /// `""`, or names a header that marks deletes. Any other would mistake the empty payload for data.
-pub(in crate::stages::transform) fn expects_deletes(expression: &Expression) -> bool {
+pub(in crate::transform) fn expects_deletes(expression: &Expression) -> bool {
     let text = expression.to_string();
     let comparisons = expression.outline().comparisons;
     let asks_if_empty = comparisons.iter().any(|comparison| {

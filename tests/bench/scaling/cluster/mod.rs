@@ -13,9 +13,6 @@
 //! start and the wait for the daemon with the largest partitions.
 
 mod cases;
-#[path = "../../../stress/nodes.rs"]
-#[expect(dead_code, reason = "the stress tests also stop servers")]
-mod nodes;
 mod report;
 mod run;
 mod streams;

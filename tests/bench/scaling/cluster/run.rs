@@ -5,7 +5,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use jetsink::base::clock::{Clock as _, SystemClock};
+use jetsink_base::clock::{Clock as _, SystemClock};
+use jetsink_harness::{Daemon, Settings, eventually_promptly};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::time::Instant;
@@ -14,7 +15,6 @@ use super::cases::{Access, BITS_PER_SECOND, Case, PARTITIONS, ROUND_TRIP, Split}
 use super::streams::{ServerCost, Stream, Streams, microseconds_each};
 use crate::line::Line;
 use crate::shared::{peak_rss_kib, per_second};
-use crate::support::{Daemon, Settings, eventually_promptly};
 
 const DURABLE: &str = "bench";
 /// More than the daemons of one durable have in memory, so that it limits no case.

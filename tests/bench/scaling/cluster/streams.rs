@@ -4,13 +4,12 @@ use std::time::Duration;
 
 use async_nats::ConnectOptions;
 use futures_util::{StreamExt as _, stream};
+use jetsink_harness::daemon::processor_time;
+use jetsink_harness::{Client, Cluster, Server};
 use serde_json::json;
 
 use super::cases::PARTITIONS;
-use super::nodes::Cluster;
 use crate::shared::payload;
-use crate::support::daemon::processor_time;
-use crate::support::{Client, Server};
 
 /// The subjects of each stream, which its transform hashes into the partitions.
 const KEYS: u64 = 1_000;

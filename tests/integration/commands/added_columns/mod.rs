@@ -5,14 +5,14 @@ mod printed_sql;
 
 use std::fs;
 
+use jetsink_harness::servers::{Clickhouse, Mysql, Postgres};
+use jetsink_harness::shell::{Shell, assert_ended};
+use jetsink_harness::{CommandOutput, ServerKind};
 use regex::Regex;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::guides::table_recipes::database::Database;
-use crate::servers::{Clickhouse, Mysql, Postgres};
-use crate::support::shell::{Shell, assert_ended};
-use crate::support::{CommandOutput, ServerKind};
 
 const HOSTILE: &str = r#"a'b"c\d; -- ü😀"#;
 const BACKFILL: &str = "jetsink run --until-end --dlq-init";

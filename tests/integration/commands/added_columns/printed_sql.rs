@@ -1,11 +1,11 @@
 //! Each kind of printed SQL, on a table with a view, an index and a key.
 
+use jetsink_harness::servers::Postgres;
+use jetsink_harness::shell::assert_ended;
 use serde_json::{Value, json};
 
 use super::TypedTable;
 use crate::guides::table_recipes::database::Database;
-use crate::servers::Postgres;
-use crate::support::shell::assert_ended;
 
 /// The view and the index on column `amount` of one table.
 struct Dependents<'a> {

@@ -1,9 +1,8 @@
 //! Key-value buckets and other streams that make gaps of their own.
 
+use jetsink_harness::ServerKind;
+use jetsink_harness::shell::Shell;
 use serde_json::json;
-
-use crate::support::ServerKind;
-use crate::support::shell::Shell;
 
 #[tokio::test]
 async fn a_replaced_revision_is_lost_only_if_it_is_newer_than_the_durable() {

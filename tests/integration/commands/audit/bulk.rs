@@ -1,12 +1,12 @@
 //! A limits stream is read in bulk, and with the same result as by single requests.
 
 use futures_util::StreamExt as _;
+use jetsink_harness::audit::{audit, counts, edit_records, store};
+use jetsink_harness::{DEADLINE, RawClient, RigPlan, Sandbox, ServerKind, jetsink, on_both, small};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use crate::commands::check::granted::restricted;
-use crate::support::audit::{audit, counts, edit_records, store};
-use crate::support::{DEADLINE, RawClient, RigPlan, Sandbox, ServerKind, jetsink, on_both, small};
 
 #[tokio::test]
 async fn an_audit_makes_at_most_one_request_for_100_messages_and_leaves_no_consumer() {

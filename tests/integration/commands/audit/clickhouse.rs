@@ -1,8 +1,8 @@
 //! What ClickHouse's engines and views make of a repair, and of a table with a key.
 
-use crate::servers::Clickhouse;
-use crate::support::ServerKind;
-use crate::support::shell::{Shell, assert_ended};
+use jetsink_harness::ServerKind;
+use jetsink_harness::servers::Clickhouse;
+use jetsink_harness::shell::{Shell, assert_ended};
 
 const COLUMNS: &str =
     "(id Int64, stream String, stream_sequence UInt64, timestamp DateTime64(6, 'UTC'))";

@@ -3,11 +3,10 @@
 
 use std::fs;
 
+use jetsink_harness::audit::{audit, counts, edit_records, files_below, finds_and_repairs, store};
+use jetsink_harness::servers::{Bucket, Postgres};
+use jetsink_harness::{Daemon, Rig, RigPlan, Settings, ensure, eventually_promptly, small};
 use serde_json::json;
-
-use crate::servers::{Bucket, Postgres};
-use crate::support::audit::{audit, counts, edit_records, files_below, finds_and_repairs, store};
-use crate::support::{Daemon, Rig, RigPlan, Settings, ensure, eventually_promptly, small};
 
 const REMOVED: [u64; 7] = [1, 17, 18, 19, 333, 640, 999];
 const MISSING: [&str; 5] = ["1", "17..19", "333", "640", "999"];
@@ -59,7 +58,7 @@ async fn deleted_and_doubled_lines_are_named_and_repaired_although_the_index_lis
     assert_eq!(again["repaired"], 0);
     let mut expected: Vec<u64> = (1..=total).chain(DOUBLED).collect();
     expected.sort_unstable();
-    assert_eq!(crate::support::sequences(&rig.sink()), expected);
+    assert_eq!(jetsink_harness::sequences(&rig.sink()), expected);
 }
 
 #[tokio::test]
@@ -136,6 +135,6 @@ async fn every_format_of_a_bucket_is_read_with_a_key_that_may_not_write() {
     assert_eq!(bucket.counts("parquet").await, (1, 1));
 
     bucket.allow_guest(&["s3:ListBucket"]).await;
-    let denied = crate::support::jetsink(&reader, &["audit"]).await;
+    let denied = jetsink_harness::jetsink(&reader, &["audit"]).await;
     assert_eq!(denied.code, Some(69), "{}", denied.text());
 }

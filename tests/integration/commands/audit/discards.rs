@@ -1,10 +1,10 @@
 //! A deliberate discard is not a loss.
 
+use jetsink_harness::audit::{audit, counts, store};
+use jetsink_harness::{RigPlan, Sandbox, ServerKind, jetsink, on_both, oversized, small};
 use serde_json::{Value, json};
 
 use crate::commands::check::granted::restricted;
-use crate::support::audit::{audit, counts, store};
-use crate::support::{RigPlan, Sandbox, ServerKind, jetsink, on_both, oversized, small};
 
 const DISCARD: [&str; 5] = ["dlq", "discard", "--because", "junk", "--yes"];
 

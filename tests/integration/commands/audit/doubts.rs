@@ -2,13 +2,12 @@
 
 use std::fs;
 
-use serde_json::{Value, json};
-
-use crate::support::audit::{audit, counts, edit_records, finds_and_repairs, lose_next, store};
-use crate::support::{
+use jetsink_harness::audit::{audit, counts, edit_records, finds_and_repairs, lose_next, store};
+use jetsink_harness::{
     Daemon, Jetsink, Rig, RigPlan, Settings, ensure, eventually, jetsink, oversized, sequences,
     small,
 };
+use serde_json::{Value, json};
 
 /// Runs a daemon until it has acknowledged all messages but these.
 async fn store_all_but(rig: &Rig, settings: &Settings, waiting: u64) {

@@ -2,11 +2,11 @@
 
 use std::fs;
 
+use jetsink_harness::audit::{audit, counts, files_below, finds_and_repairs, lose_next, store};
+use jetsink_harness::{Daemon, RigPlan, Sandbox, ServerKind, sequences, small};
 use serde_json::{Value, json};
 
 use crate::commands::check::granted::restricted;
-use crate::support::audit::{audit, counts, files_below, finds_and_repairs, lose_next, store};
-use crate::support::{Daemon, RigPlan, Sandbox, ServerKind, sequences, small};
 
 #[tokio::test]
 async fn an_audit_stays_clean_while_a_daemon_rotates_and_compresses() {

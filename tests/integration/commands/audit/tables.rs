@@ -3,11 +3,10 @@
 use std::path::PathBuf;
 
 use async_nats::HeaderMap;
+use jetsink_harness::audit::{audit, counts, finds_and_repairs, lose_next, store};
+use jetsink_harness::servers::{Clickhouse, Mysql, Postgres};
+use jetsink_harness::{Rig, RigPlan, Settings, jetsink};
 use serde_json::{Value, json};
-
-use crate::servers::{Clickhouse, Mysql, Postgres};
-use crate::support::audit::{audit, counts, finds_and_repairs, lose_next, store};
-use crate::support::{Rig, RigPlan, Settings, jetsink};
 
 const PLAIN: &str = r#"table = "plain""#;
 const KEYED: &str = r#"

@@ -1,12 +1,12 @@
 //! JetStream that is off, and limits of the account.
 
 use async_nats::ConnectOptions;
+use jetsink_harness::{
+    Client, Daemon, Sandbox, Server, ServerKind, ServerPlan, ensure, eventually, on_both,
+};
 use serde_json::json;
 
 use super::granted::restricted;
-use crate::support::{
-    Client, Daemon, Sandbox, Server, ServerKind, ServerPlan, ensure, eventually, on_both,
-};
 
 fn accounts(jetstream: &str) -> String {
     format!(

@@ -1,8 +1,7 @@
 //! Findings about the durable (ack wait, limits, other options) and about the version of the server.
 
+use jetsink_harness::{Sandbox, ServerKind, on_both};
 use serde_json::json;
-
-use crate::support::{Sandbox, ServerKind, on_both};
 
 #[tokio::test]
 async fn waits_that_are_replaced_or_too_short() {

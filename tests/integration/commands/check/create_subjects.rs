@@ -1,9 +1,9 @@
 //! A user can be permitted for any one of the subjects that create a durable.
 
+use jetsink_harness::{Daemon, Sandbox, on_both};
 use serde_json::json;
 
 use super::granted::restricted;
-use crate::support::{Daemon, Sandbox, on_both};
 
 const SUBJECTS: [&str; 3] = [
     "$JS.API.CONSUMER.CREATE.A.w",

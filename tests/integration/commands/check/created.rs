@@ -2,13 +2,13 @@
 //! it.
 
 use async_nats::ConnectOptions;
-use serde_json::{Value, json};
-
-use super::granted::restricted;
-use crate::support::{
+use jetsink_harness::{
     Client, Daemon, Sandbox, Server, ServerKind, ServerPlan, Settings, ensure, eventually, on_both,
     sequences, small,
 };
+use serde_json::{Value, json};
+
+use super::granted::restricted;
 
 fn creating(sandbox: &Sandbox, stream: &str) -> Settings {
     let mut settings = sandbox.settings(stream);

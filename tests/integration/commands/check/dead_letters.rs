@@ -1,8 +1,7 @@
 //! The dead-letter stream.
 
+use jetsink_harness::{Sandbox, ServerKind, on_both, small};
 use serde_json::json;
-
-use crate::support::{Sandbox, ServerKind, on_both, small};
 
 #[tokio::test]
 async fn a_stream_that_forgets_repeats_or_is_not_there() {

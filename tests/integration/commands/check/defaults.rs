@@ -1,12 +1,11 @@
 //! Defaults give way to the limits of server, account, stream and durable. A written value that does not fit is named.
 
 use async_nats::ConnectOptions;
-use serde_json::{Value, json};
-
-use crate::support::{
+use jetsink_harness::{
     Client, Daemon, Sandbox, Server, ServerKind, ServerPlan, Settings, ensure, eventually, on_both,
     sequences, small,
 };
+use serde_json::{Value, json};
 
 /// A server with these lines in its configuration, and stream `A` with these fields changed.
 async fn limited(kind: ServerKind, lines: &str, stream: Value) -> Sandbox {

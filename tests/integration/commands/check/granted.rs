@@ -4,17 +4,16 @@ use std::fs;
 use std::time::Duration;
 
 use async_nats::ConnectOptions;
-use jetsink::base::reason::{ReasonCode, Stage};
-use jetsink::dead_letter::Format;
-use jetsink::testing::builders::envelope;
-use serde_json::{Value, json};
-use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
-use tokio::time::timeout;
-
-use crate::support::{
+use jetsink_base::reason::{ReasonCode, Stage};
+use jetsink_dead_letter::Format;
+use jetsink_harness::{
     Client, DEADLINE, Daemon, RawClient, Sandbox, ServerKind, Settings, ensure, eventually, letter,
     on_both, oversized, sequences, small, start_dlq,
 };
+use jetsink_message::envelope::builder::envelope;
+use serde_json::{Value, json};
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
+use tokio::time::timeout;
 
 /// A header block that ends the connection of each client that receives it.
 const BROKEN: &[u8] = b"NATS/1.0\r\nX: \xff\xfe\r\n\r\n";

@@ -1,8 +1,7 @@
 //! Limits of the stream.
 
+use jetsink_harness::{Sandbox, on_both, small};
 use serde_json::json;
-
-use crate::support::{Sandbox, on_both, small};
 
 #[tokio::test]
 async fn limits_that_refuse_or_remove_and_what_is_missing() {

@@ -3,9 +3,8 @@
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
 use futures_util::{StreamExt as _, stream};
+use jetsink_harness::{Daemon, Endpoint, Rig, RigPlan, ensure, eventually, number_from_env, small};
 use serde_json::json;
-
-use crate::support::{Daemon, Endpoint, Rig, RigPlan, ensure, eventually, number_from_env, small};
 
 const ALARMS: [&str; 3] = ["removed_unread", "publishes_vanish", "deleted_in_flight"];
 const HOUR_NANOS: u64 = 3_600_000_000_000;
@@ -177,8 +176,9 @@ async fn an_alarm_comes_if_and_only_if_messages_are_lost() {
 mod timing {
     use std::time::Duration;
 
+    use jetsink_harness::pace;
+
     use super::*;
-    use crate::support::pace;
 
     /// The durable is paused, so that the first pull is as late as the test needs.
     #[tokio::test]

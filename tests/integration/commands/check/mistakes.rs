@@ -2,12 +2,11 @@
 
 use std::net::TcpListener;
 
-use serde_json::json;
-use toml::Value;
-
-use crate::support::{
+use jetsink_harness::{
     Daemon, Sandbox, ServerKind, Settings, ensure, eventually, on_both, sequences, small,
 };
+use serde_json::json;
+use toml::Value;
 
 #[tokio::test]
 async fn every_mistake_is_told_with_its_place_and_its_remedy() {

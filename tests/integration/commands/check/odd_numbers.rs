@@ -1,8 +1,7 @@
 //! Numbers that a server accepts although they make no sense.
 
+use jetsink_harness::{RigPlan, Sandbox, ServerKind, small};
 use serde_json::json;
-
-use crate::support::{RigPlan, Sandbox, ServerKind, small};
 
 #[tokio::test]
 async fn a_negative_max_bytes_is_no_limit() {

@@ -1,8 +1,7 @@
 //! Where the stream's messages come from.
 
+use jetsink_harness::{Sandbox, ServerKind, on_both};
 use serde_json::json;
-
-use crate::support::{Sandbox, ServerKind, on_both};
 
 #[tokio::test]
 async fn mirrors_sources_and_transforms_are_named() {

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use jetsink_harness::{Sandbox, ServerKind, on_both, within};
 use serde_json::json;
 
 use super::granted::restricted;
-use crate::support::{Sandbox, ServerKind, on_both, within};
 
 #[tokio::test]
 async fn each_denied_subject_is_a_finding_that_names_it() {

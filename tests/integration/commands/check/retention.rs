@@ -1,8 +1,7 @@
 //! Interest and work-queue streams.
 
+use jetsink_harness::{Sandbox, ensure, eventually, on_both, small};
 use serde_json::json;
-
-use crate::support::{Sandbox, ensure, eventually, on_both, small};
 
 #[tokio::test]
 async fn a_healthy_set_up_prints_facts_only() {

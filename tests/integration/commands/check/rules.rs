@@ -1,10 +1,10 @@
 //! Rules and paths that do not fit: in `check --connect`, in a running daemon and in a backfill.
 
+use jetsink_harness::{Daemon, Rig, Sandbox, ServerKind, Settings, ensure, eventually};
 use rustix::process::Signal;
 use serde_json::json;
 
 use super::granted::restricted;
-use crate::support::{Daemon, Rig, Sandbox, ServerKind, Settings, ensure, eventually};
 
 fn with_rules(mut settings: Settings, rules: &str) -> Settings {
     settings.merge(&Settings::parse(&format!("transform.rules = [{rules}]")));

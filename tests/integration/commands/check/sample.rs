@@ -1,9 +1,9 @@
 //! The sample of `check --connect` has the newest messages that match the durable's filters.
 
+use jetsink_harness::{Proxy, Sandbox, ServerKind, Settings, on_both, small};
 use serde_json::json;
 
 use super::granted::restricted;
-use crate::support::{Proxy, Sandbox, ServerKind, Settings, on_both, small};
 
 const OLD: &str = r#"{"new":false}"#;
 const NEW: &str = r#"{"new":true}"#;

@@ -1,9 +1,8 @@
 //! Schedules (`Nats-Schedule`) on streams that delete acknowledged messages: the daemon must not acknowledge them.
 
 use async_nats::HeaderMap;
+use jetsink_harness::{Daemon, Sandbox, ServerKind, ensure, eventually, sequences};
 use serde_json::json;
-
-use crate::support::{Daemon, Sandbox, ServerKind, ensure, eventually, sequences};
 
 /// Publishes a schedule by which the server publishes a message to `target` every second.
 async fn schedule(sandbox: &Sandbox, subject: &str, target: &str) -> u64 {

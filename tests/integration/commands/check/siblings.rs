@@ -1,8 +1,7 @@
 //! Other consumers of the stream: some keep its messages from being deleted, some share it. And messages that no consumer gets.
 
+use jetsink_harness::{Sandbox, ServerKind, ensure, eventually, holds_until, on_both, small};
 use serde_json::json;
-
-use crate::support::{Sandbox, ServerKind, ensure, eventually, holds_until, on_both, small};
 
 #[tokio::test]
 async fn a_sibling_that_works_is_left_alone_and_one_that_never_acknowledges_is_named() {

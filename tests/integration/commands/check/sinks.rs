@@ -1,9 +1,9 @@
 //! Sinks that publish to the servers of jetsink.
 
+use jetsink_harness::{Daemon, Sandbox, ensure, eventually, on_both, small};
 use serde_json::json;
 
 use super::granted::restricted;
-use crate::support::{Daemon, Sandbox, ensure, eventually, on_both, small};
 
 #[tokio::test]
 async fn the_nats_sink_works_with_the_printed_permissions_and_the_check_stores_nothing() {

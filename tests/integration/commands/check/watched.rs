@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use serde_json::json;
-
-use crate::support::{
+use jetsink_harness::{
     Daemon, Jetsink, Proxy, Sandbox, ServerKind, Settings, ensure, eventually, holds_until,
     on_both, pace, small,
 };
+use serde_json::json;
 
 fn settings(sandbox: &Sandbox, stream: &str) -> Settings {
     let mut settings = sandbox.settings(stream);
@@ -211,7 +210,7 @@ async fn a_watch_that_may_not_look_disturbs_nothing() {
     daemon.ready().await;
     let sequences = sandbox.client.publish_many("a.x", small(20)).await;
     eventually("everything is in the sink", async || {
-        let found = crate::support::sequences(&sandbox.sink());
+        let found = jetsink_harness::sequences(&sandbox.sink());
         ensure(found == sequences, format!("{found:?}"))
     })
     .await;
@@ -233,7 +232,7 @@ async fn messages_that_a_limit_removed_while_no_daemon_was_there_are_said() {
         let mut daemon = Daemon::start(&settings(&sandbox, "R"), &[]);
         sandbox.client.publish_many("r.x", small(10)).await;
         eventually("all is in the sink", async || {
-            let found = crate::support::sequences(&sandbox.sink()).len();
+            let found = jetsink_harness::sequences(&sandbox.sink()).len();
             ensure(found == 10, format!("{found}"))
         })
         .await;
@@ -316,7 +315,7 @@ async fn a_paused_durable_is_shown_and_is_no_trouble() {
     );
     sandbox.client.api("CONSUMER.PAUSE.P.w", &json!({})).await;
     eventually("the daemon writes the five messages", async || {
-        let found = crate::support::sequences(&sandbox.sink()).len();
+        let found = jetsink_harness::sequences(&sandbox.sink()).len();
         ensure(found == 5, format!("{found}"))
     })
     .await;
@@ -336,7 +335,7 @@ async fn a_durable_that_replays_at_its_pace_is_neither_stuck_nor_loses_anything(
     let mut daemon = Daemon::start(&settings(&sandbox, "O"), &[]);
     daemon.ready().await;
     let storing = eventually("all is in the sink", async || {
-        let found = crate::support::sequences(&sandbox.sink()).len();
+        let found = jetsink_harness::sequences(&sandbox.sink()).len();
         ensure(found == 3, format!("{found}"))
     });
     holds_until(storing, "the daemon is ready while it waits", async || {

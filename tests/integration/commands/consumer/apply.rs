@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use jetsink::nats::{Applied, BindMode, NatsError, Reconciler};
+use jetsink_harness::{ACK_WAIT_NANOS, Client, ServerKind, on_both};
+use jetsink_nats::{Applied, BindMode, NatsError, Reconciler};
 use serde_json::{Value, json};
 
 use super::{answered, command, config, in_the_middle, prepared, standing};
 use crate::commands::check::granted::restricted;
 use crate::nats::fixture::{connect, connection_settings, consumer_settings};
-use crate::support::{ACK_WAIT_NANOS, Client, ServerKind, on_both};
 
 /// Options of a durable. The configuration file cannot set some of them.
 fn with_options(kind: ServerKind) -> Value {

@@ -1,12 +1,11 @@
 //! An operator changes the durable while the daemon runs. The daemon must notice the change and follow the new configuration.
 
 use async_nats::HeaderMap;
-use serde_json::json;
-
-use crate::support::{
+use jetsink_harness::{
     Daemon, Rig, RigPlan, ServerKind, Trace, ensure, eventually, holds_until, on_both, records,
     small, whole_records,
 };
+use serde_json::json;
 
 /// Changes the durable with the same request as `nats consumer edit`.
 async fn change(rig: &Rig, plan: RigPlan) {
@@ -120,7 +119,7 @@ async fn forged_size_headers_cost_no_speed_and_change_nothing() {
             .on(kind)
             .start()
             .await;
-        let mut raw = crate::support::RawClient::connect(&rig.server).await;
+        let mut raw = jetsink_harness::RawClient::connect(&rig.server).await;
         let count = 1000_u64;
         for _ in 0..count {
             raw.publish_with_block("src.a", b"NATS/1.0\r\nNats-Msg-Size: 5000\r\n\r\n", b"")

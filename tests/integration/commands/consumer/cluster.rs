@@ -1,12 +1,12 @@
 //! Replicas of a durable, in a cluster of three.
 
 use async_nats::ConnectOptions;
+use jetsink_harness::{
+    Client, Sandbox, Server, ServerKind, ServerPlan, eventually, free_port, on_both,
+};
 use serde_json::{Value, json};
 
 use super::{answered, command, config, in_the_middle, pull_exactly, standing};
-use crate::support::{
-    Client, Sandbox, Server, ServerKind, ServerPlan, eventually, free_port, on_both,
-};
 
 /// Starts three nodes. Returns two of them, and a sandbox with the third.
 pub(crate) async fn cluster(kind: ServerKind) -> (Vec<Server>, Sandbox) {

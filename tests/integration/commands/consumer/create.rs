@@ -1,9 +1,9 @@
 //! jetsink creates a durable: with every option of the file, and only where the mode allows it.
 
+use jetsink_harness::{Daemon, ServerKind, ensure, eventually, on_both, sequences, small};
 use serde_json::{Value, json};
 
 use super::{answered, command, config, prepared, said};
-use crate::support::{Daemon, ServerKind, ensure, eventually, on_both, sequences, small};
 
 #[tokio::test]
 async fn it_is_created_as_the_file_says() {

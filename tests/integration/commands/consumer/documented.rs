@@ -1,9 +1,9 @@
 //! Runs every command that docs/guides/consumers.md shows.
 
+use jetsink_harness::ServerKind;
 use serde_json::json;
 
 use super::prepared;
-use crate::support::ServerKind;
 
 #[tokio::test]
 async fn every_command_of_the_page_does_what_it_says() {

@@ -1,8 +1,7 @@
 //! jetsink neither changes an existing durable nor silently accepts its differences.
 
+use jetsink_harness::{Daemon, Rig, RigPlan, ServerKind, on_both, small};
 use serde_json::{Value, json};
-
-use crate::support::{Daemon, Rig, RigPlan, ServerKind, on_both, small};
 
 const BOTH: [ServerKind; 2] = [ServerKind::New, ServerKind::Old];
 
@@ -94,7 +93,7 @@ async fn fields_outside_the_file_belong_to_the_operator() {
     rig.drained().await;
     daemon.stop().await;
     assert_eq!(config(&rig).await, before);
-    assert_eq!(crate::support::sequences(&rig.sink()), [1, 2]);
+    assert_eq!(jetsink_harness::sequences(&rig.sink()), [1, 2]);
 }
 
 #[tokio::test]

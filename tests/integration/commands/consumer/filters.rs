@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
+use jetsink_harness::shell::assert_ended;
+use jetsink_harness::{
+    DEADLINE, Daemon, Proxy, Sandbox, ServerKind, Settings, ensure, eventually, on_both, sequences,
+    small,
+};
 use serde_json::json;
 use tokio::time::timeout;
 
 use super::{answered, command, config, prepared, pull_exactly, standing};
 use crate::commands::check::granted::restricted;
-use crate::support::shell::assert_ended;
-use crate::support::{
-    DEADLINE, Daemon, Proxy, Sandbox, ServerKind, Settings, ensure, eventually, on_both, sequences,
-    small,
-};
 
 const MINUTE: u64 = 60_000_000_000;
 

@@ -11,9 +11,8 @@ mod placeholder;
 mod plan;
 mod start;
 
+use jetsink_harness::{CommandOutput, Sandbox, ServerKind, Settings, ensure, eventually, small};
 use serde_json::{Value, json};
-
-use crate::support::{CommandOutput, Sandbox, ServerKind, Settings, ensure, eventually, small};
 
 /// A server with stream `A` (`a.>`), and the settings of durable `w` in mode `reconcile`.
 async fn prepared(kind: ServerKind) -> (Sandbox, Settings) {

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use async_nats::ConnectOptions;
 use futures_util::StreamExt as _;
+use jetsink_harness::{Client, Sandbox, Server, ServerPlan, eventually, pace, small};
 use serde_json::{Value, json};
 
 use super::{answered, pull_exactly};
-use crate::support::{Client, Sandbox, Server, ServerPlan, eventually, pace, small};
 
 /// The mapping has no effect on `CONSUMER.LIST`, which gives the true state.
 const SERVER: &str = r#"

@@ -1,9 +1,9 @@
 //! `jetsink consumer plan` and `show` print the differences and change nothing.
 
+use jetsink_harness::{ServerKind, on_both};
 use serde_json::json;
 
 use super::{answered, command, config, in_the_middle, prepared, said, standing};
-use crate::support::{ServerKind, on_both};
 
 #[tokio::test]
 async fn a_plan_says_field_by_field_what_would_change_and_changes_nothing() {

@@ -1,10 +1,10 @@
 //! `consumer.mode = "reconcile"`: jetsink logs the plan when it starts, and applies it if the file allows that.
 
+use jetsink_harness::{Daemon, Sandbox, ServerKind, ensure, eventually, on_both, sequences, small};
 use serde_json::{Value, json};
 
 use super::{config, in_the_middle, prepared};
 use crate::commands::check::granted::restricted;
-use crate::support::{Daemon, Sandbox, ServerKind, ensure, eventually, on_both, sequences, small};
 
 async fn settled(sandbox: &Sandbox, last: u64) {
     eventually("everything is settled", async || {

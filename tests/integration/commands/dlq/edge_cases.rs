@@ -3,16 +3,15 @@
 
 use std::collections::BTreeMap;
 
-use jetsink::base::reason::{ReasonCode, Stage};
-use jetsink::dead_letter::Format;
-use jetsink::testing::builders::envelope;
-use serde_json::json;
-use tokio::time::timeout;
-
-use crate::support::{
+use jetsink_base::reason::{ReasonCode, Stage};
+use jetsink_dead_letter::Format;
+use jetsink_harness::{
     DEADLINE, Daemon, RawClient, Rig, RigPlan, ServerKind, dlq, ensure, eventually, letter,
     on_both, oversized, start_dlq,
 };
+use jetsink_message::envelope::builder::envelope;
+use serde_json::json;
+use tokio::time::timeout;
 
 const SIZE: (Stage, ReasonCode) = (Stage::Size, ReasonCode::PayloadTooLarge);
 

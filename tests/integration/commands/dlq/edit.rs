@@ -2,10 +2,9 @@
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
+use jetsink_harness::audit::{audit, store};
+use jetsink_harness::{Endpoint, Jetsink, Rig, RigPlan, dlq_command, records};
 use parking_lot::Mutex;
-
-use crate::support::audit::{audit, store};
-use crate::support::{Endpoint, Jetsink, Rig, RigPlan, dlq_command, records};
 
 #[tokio::test]
 async fn a_new_payload_is_checked_marked_and_recorded() {

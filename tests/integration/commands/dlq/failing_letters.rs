@@ -7,11 +7,11 @@ use std::time::Duration;
 use axum::body::Bytes;
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
+use jetsink_harness::{CommandOutput, Endpoint, Jetsink, Rig, Settings};
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
 use super::lock::reject_posts;
-use crate::support::{CommandOutput, Endpoint, Jetsink, Rig, Settings};
 
 /// Responds with `status` to the messages with an id below `bad`. Counts the requests by body.
 fn fail_first(endpoint: &Endpoint, bad: usize, status: u16) -> Arc<Mutex<BTreeMap<Bytes, u32>>> {

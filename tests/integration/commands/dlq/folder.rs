@@ -2,13 +2,12 @@
 
 use std::fs;
 
-use jetsink::base::reason::{ReasonCode, Stage};
-use jetsink::dead_letter::Format;
-use jetsink::message::envelope::SourceNames;
-use jetsink::testing::builders::envelope;
+use jetsink_base::reason::{ReasonCode, Stage};
+use jetsink_dead_letter::Format;
+use jetsink_harness::{Daemon, Jetsink, Rig, RigPlan, Settings, dlq, letter, sequences};
+use jetsink_message::envelope::SourceNames;
+use jetsink_message::envelope::builder::envelope;
 use serde_json::{Value, json};
-
-use crate::support::{Daemon, Jetsink, Rig, RigPlan, Settings, dlq, letter, sequences};
 
 /// Creates the durables `a` and `b` beside the rig's `w`, and a folder with a pipeline for each of
 /// the three. `of_b` is added to the file of `b`.

@@ -2,11 +2,10 @@
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
+use jetsink_harness::shell::{Shell, assert_ended, printed_command};
+use jetsink_harness::{CommandOutput, Endpoint, ServerKind};
 use rusqlite::Connection;
 use serde_json::{Value, json};
-
-use crate::support::shell::{Shell, assert_ended, printed_command};
-use crate::support::{CommandOutput, Endpoint, ServerKind};
 
 const REDRIVE: &str = "jetsink dlq redrive --yes";
 const RUN: &str = "jetsink run --until-end";

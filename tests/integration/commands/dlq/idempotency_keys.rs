@@ -5,9 +5,8 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
+use jetsink_harness::{Daemon, Endpoint, Jetsink, Rig, Settings, ensure, eventually};
 use parking_lot::Mutex;
-
-use crate::support::{Daemon, Endpoint, Jetsink, Rig, Settings, ensure, eventually};
 
 /// An endpoint that responds with the given statuses, and then with 200.
 struct Webhook {

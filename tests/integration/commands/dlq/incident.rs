@@ -5,13 +5,13 @@ use std::ops::Range;
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
+use jetsink_harness::shell::printed_command;
+use jetsink_harness::{
+    Daemon, Endpoint, Jetsink, Rig, RigPlan, Settings, eventually, jetsink, records,
+};
 use serde_json::{Value, json};
 
 use crate::guides::table_recipes::database::Database;
-use crate::support::shell::printed_command;
-use crate::support::{
-    Daemon, Endpoint, Jetsink, Rig, RigPlan, Settings, eventually, jetsink, records,
-};
 
 /// The stream keeps half of the messages of the incident.
 const CAPACITY: u64 = 30;

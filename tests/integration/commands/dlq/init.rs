@@ -1,9 +1,8 @@
 //! The defaults of `jetsink dlq init` give way to the limits of server and account. Its errors name the flag.
 
 use async_nats::ConnectOptions;
+use jetsink_harness::{Client, CommandOutput, Rig, Server, ServerKind, ServerPlan, dlq, on_both};
 use serde_json::{Value, json};
-
-use crate::support::{Client, CommandOutput, Rig, Server, ServerKind, ServerPlan, dlq, on_both};
 
 const ADVISORIES: &str = "advisories-SRC-w";
 const MIB: u64 = 1 << 20;

@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
-use jetsink::disposition::Rng;
+use jetsink_base::backoff::Rng;
+use jetsink_harness::wait::pace;
+use jetsink_harness::{DEADLINE, Endpoint, Jetsink, Rig, Settings};
 use rustix::process::Signal;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::process::Child;
@@ -16,8 +18,6 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use super::lock::{consumers, delete_lock, ended, reject_posts, signal};
-use crate::support::wait::pace;
-use crate::support::{DEADLINE, Endpoint, Jetsink, Rig, Settings};
 
 const REDRIVE: &str = "dlq redrive --through-pipeline --yes";
 

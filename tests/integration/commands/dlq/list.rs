@@ -1,12 +1,11 @@
 //! `jetsink dlq` lists dead letters, newest first and with filters. It needs only read permissions.
 
-use jetsink::base::reason::{ReasonCode, Stage};
-use jetsink::dead_letter::{Format, Part};
-use jetsink::message::envelope::SourceNames;
-use jetsink::testing::builders::envelope;
+use jetsink_base::reason::{ReasonCode, Stage};
+use jetsink_dead_letter::{Format, Part};
+use jetsink_harness::{CommandOutput, Daemon, Rig, RigPlan, ServerKind, dlq, letter, oversized};
+use jetsink_message::envelope::SourceNames;
+use jetsink_message::envelope::builder::envelope;
 use serde_json::json;
-
-use crate::support::{CommandOutput, Daemon, Rig, RigPlan, ServerKind, dlq, letter, oversized};
 
 const SIZE: (Stage, ReasonCode) = (Stage::Size, ReasonCode::PayloadTooLarge);
 const SINK: (Stage, ReasonCode) = (Stage::Sink, ReasonCode::SinkRefused);

@@ -5,6 +5,10 @@ use std::os::unix::process::ExitStatusExt as _;
 use std::process::Output;
 
 use futures_util::future::join_all;
+use jetsink_harness::{
+    DEADLINE, Endpoint, Jetsink, Rig, RigPlan, ServerKind, Settings, dlq, ensure, eventually,
+    jetsink, on_both, start_dlq,
+};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
@@ -12,10 +16,6 @@ use tokio::process::Child;
 use tokio::time::timeout;
 
 use super::console::fixture::{Console, count, store_letters};
-use crate::support::{
-    DEADLINE, Endpoint, Jetsink, Rig, RigPlan, ServerKind, Settings, dlq, ensure, eventually,
-    jetsink, on_both, start_dlq,
-};
 
 const LOCK: &str = "DLQ.jetsink_redrive_lock";
 const WAITING: &str = "waiting for another redrive";

@@ -1,10 +1,9 @@
 //! A redrive whose connection drops while it waits for responses.
 
-use jetsink::base::reason::{ReasonCode, Stage};
-use jetsink::dead_letter::Format;
-use jetsink::testing::builders::envelope;
-
-use crate::support::{Jetsink, Proxy, Rig, letter};
+use jetsink_base::reason::{ReasonCode, Stage};
+use jetsink_dead_letter::Format;
+use jetsink_harness::{Jetsink, Proxy, Rig, letter};
+use jetsink_message::envelope::builder::envelope;
 
 const LETTERS: u64 = 100;
 

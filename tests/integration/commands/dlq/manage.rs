@@ -4,16 +4,15 @@ use std::fs::File;
 use std::process::Stdio;
 
 use futures_util::{FutureExt as _, StreamExt as _};
-use jetsink::base::reason::{ReasonCode, Stage};
-use jetsink::dead_letter::Format;
-use jetsink::testing::builders::envelope;
+use jetsink_base::reason::{ReasonCode, Stage};
+use jetsink_dead_letter::Format;
+use jetsink_harness::{
+    DEADLINE, Rig, RigPlan, Tmpfs, dlq, dlq_command, eventually, letter, on_both, start_dlq,
+};
+use jetsink_message::envelope::builder::envelope;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::time::timeout;
-
-use crate::support::{
-    DEADLINE, Rig, RigPlan, Tmpfs, dlq, dlq_command, eventually, letter, on_both, start_dlq,
-};
 
 const SIZE: (Stage, ReasonCode) = (Stage::Size, ReasonCode::PayloadTooLarge);
 const SINK: (Stage, ReasonCode) = (Stage::Sink, ReasonCode::SinkRefused);

@@ -2,12 +2,11 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use jetsink::base::reason::{ReasonCode, Stage};
-use jetsink::dead_letter::{Format, Part, SCHEMA};
-use jetsink::testing::builders::envelope;
+use jetsink_base::reason::{ReasonCode, Stage};
+use jetsink_dead_letter::{Format, Part, SCHEMA};
+use jetsink_harness::{Rig, dlq, letter};
+use jetsink_message::envelope::builder::envelope;
 use serde_json::json;
-
-use crate::support::{Rig, dlq, letter};
 
 const NEWER: &str = "made by a newer jetsink";
 const V2: &str = "jetsink.dead_letter.v2";

@@ -1,9 +1,8 @@
 //! A redrive into a stream with tight limits.
 
+use jetsink_harness::audit::store;
+use jetsink_harness::{Rig, RigPlan, jetsink, records};
 use serde_json::json;
-
-use crate::support::audit::store;
-use crate::support::{Rig, RigPlan, jetsink, records};
 
 const REDRIVE: &[&str] = &["dlq", "redrive", "--yes", "--allow-repeats"];
 

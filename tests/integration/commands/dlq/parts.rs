@@ -1,11 +1,10 @@
 //! Dead letters of more than two parts: the daemon writes them, and every command takes them whole.
 
-use jetsink::base::reason::{ReasonCode, Stage};
-use jetsink::dead_letter::{Format, Part};
-use jetsink::testing::builders::envelope;
+use jetsink_base::reason::{ReasonCode, Stage};
+use jetsink_dead_letter::{Format, Part};
+use jetsink_harness::{Daemon, Jetsink, Rig, RigPlan, dlq, letter, on_both};
+use jetsink_message::envelope::builder::envelope;
 use serde_json::json;
-
-use crate::support::{Daemon, Jetsink, Rig, RigPlan, dlq, letter, on_both};
 
 const SIZE: (Stage, ReasonCode) = (Stage::Size, ReasonCode::PayloadTooLarge);
 

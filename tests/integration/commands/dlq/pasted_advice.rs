@@ -2,10 +2,9 @@
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
+use jetsink_harness::shell::{Shell, assert_ended, printed_command};
+use jetsink_harness::{Endpoint, ServerKind};
 use rustix::process::Signal;
-
-use crate::support::shell::{Shell, assert_ended, printed_command};
-use crate::support::{Endpoint, ServerKind};
 
 const REDRIVE: &str = "jetsink dlq redrive --through-pipeline --yes";
 

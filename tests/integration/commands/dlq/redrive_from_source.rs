@@ -2,15 +2,14 @@
 //! still there.
 
 use async_nats::HeaderMap;
-use jetsink::message::envelope::Metadata;
-use jetsink::stages::authenticity::{
+use jetsink_harness::{
+    CommandOutput, Daemon, Rig, RigPlan, ServerKind, Settings, dlq, eventually, oversized, records,
+};
+use jetsink_message::envelope::Metadata;
+use jetsink_stages::authenticity::{
     Algorithm, AuthenticityHeaders, SignedField, SigningInput, SigningKey,
 };
 use serde_json::{Value, json};
-
-use crate::support::{
-    CommandOutput, Daemon, Rig, RigPlan, ServerKind, Settings, dlq, eventually, oversized, records,
-};
 
 async fn left(rig: &Rig) -> u64 {
     rig.client.stream_info("DLQ").await["state"]["messages"]

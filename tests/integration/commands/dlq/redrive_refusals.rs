@@ -1,16 +1,15 @@
 //! `jetsink dlq redrive` does not send a message that would do harm. It says what the operator can do, and keeps the dead letter.
 
 use async_nats::HeaderMap;
-use jetsink::base::clock::{Clock as _, SystemClock, Timestamp};
-use jetsink::base::reason::{ReasonCode, Stage};
-use jetsink::dead_letter::Format;
-use jetsink::message::envelope::{Envelope, SourceNames};
-use jetsink::testing::builders::envelope;
-use serde_json::{Value, json};
-
-use crate::support::{
+use jetsink_base::clock::{Clock as _, SystemClock, Timestamp};
+use jetsink_base::reason::{ReasonCode, Stage};
+use jetsink_dead_letter::Format;
+use jetsink_harness::{
     Daemon, Rig, RigPlan, dlq, ensure, eventually, jetsink, letter, oversized, records,
 };
+use jetsink_message::envelope::builder::envelope;
+use jetsink_message::envelope::{Envelope, SourceNames};
+use serde_json::{Value, json};
 
 const POLICY: (Stage, ReasonCode) = (Stage::Size, ReasonCode::PayloadTooLarge);
 

@@ -6,14 +6,13 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
-use jetsink::disposition::Rng;
-use serde_json::{Value, json};
-
-use crate::support::audit::store;
-use crate::support::wait::pace;
-use crate::support::{
+use jetsink_base::backoff::Rng;
+use jetsink_harness::audit::store;
+use jetsink_harness::wait::pace;
+use jetsink_harness::{
     CommandOutput, Daemon, Endpoint, Jetsink, Rig, RigPlan, Settings, ensure, eventually, jetsink,
 };
+use serde_json::{Value, json};
 
 const ORDERS: [&str; 3] = [r#"{"id":1}"#, r#"{"id":2}"#, r#"{"id":1,"new":true}"#];
 

@@ -4,12 +4,11 @@ mod timing {
     use std::time::Duration;
 
     use futures_util::StreamExt as _;
-    use serde_json::Value;
-    use tokio::time::{Instant, timeout};
-
-    use crate::support::{
+    use jetsink_harness::{
         DEADLINE, Daemon, Proxy, Rig, RigPlan, Settings, jetsink, oversized, small,
     };
+    use serde_json::Value;
+    use tokio::time::{Instant, timeout};
 
     const LETTERS: u16 = 600;
     /// In each direction. The tests allow each letter this time, which is half a round trip.

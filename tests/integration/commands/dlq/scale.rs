@@ -5,19 +5,19 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use futures_util::{FutureExt as _, StreamExt as _};
-use jetsink::base::reason::{ReasonCode, Stage};
-use jetsink::dead_letter::{Format, Part};
-use jetsink::testing::builders::envelope;
+use jetsink_base::reason::{ReasonCode, Stage};
+use jetsink_dead_letter::{Format, Part};
+use jetsink_harness::{
+    Rig, RigPlan, Sandbox, ServerKind, dlq, dlq_command, letter, number_from_env, on_both, pace,
+    small,
+};
+use jetsink_message::envelope::builder::envelope;
 use serde_json::json;
 use tokio::io::AsyncReadExt as _;
 use tokio::time::Instant;
 
 use super::list::of_nats_sinks;
 use crate::commands::check::granted::restricted;
-use crate::support::{
-    Rig, RigPlan, Sandbox, ServerKind, dlq, dlq_command, letter, number_from_env, on_both, pace,
-    small,
-};
 
 /// The most memory for data, also with 100,000 dead letters. It includes the pulls of a bulk read.
 const PEAK_KIB: u64 = 28 << 10;

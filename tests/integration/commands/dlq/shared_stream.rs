@@ -1,12 +1,11 @@
 //! Two durables of one stream share a dead-letter stream.
 
-use jetsink::base::reason::{ReasonCode, Stage};
-use jetsink::dead_letter::Format;
-use jetsink::message::envelope::SourceNames;
-use jetsink::testing::builders::envelope;
+use jetsink_base::reason::{ReasonCode, Stage};
+use jetsink_dead_letter::Format;
+use jetsink_harness::{Rig, dlq, letter, sequences};
+use jetsink_message::envelope::SourceNames;
+use jetsink_message::envelope::builder::envelope;
 use serde_json::json;
-
-use crate::support::{Rig, dlq, letter, sequences};
 
 const BOTH: &str = "dead letters by durable: billing on SRC (1), w on SRC (1)\n";
 

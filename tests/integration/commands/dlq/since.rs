@@ -1,13 +1,13 @@
 //! With `--since`, the commands do not read messages that are much older.
 
-use jetsink::base::clock::Timestamp;
-use jetsink::base::reason::{ReasonCode, Stage};
-use jetsink::dead_letter::Format;
-use jetsink::nats::StreamPages;
-use jetsink::testing::builders::envelope;
+use jetsink_base::clock::Timestamp;
+use jetsink_base::reason::{ReasonCode, Stage};
+use jetsink_dead_letter::Format;
+use jetsink_harness::{Rig, RigPlan, ServerKind, dlq, letter, small};
+use jetsink_message::envelope::builder::envelope;
+use jetsink_nats::StreamPages;
 
 use crate::nats::fixture::{connect, connection_settings};
-use crate::support::{Rig, RigPlan, ServerKind, dlq, letter, small};
 
 const SIZE: (Stage, ReasonCode) = (Stage::Size, ReasonCode::PayloadTooLarge);
 

@@ -2,15 +2,15 @@
 
 use std::ops::RangeInclusive;
 
-use jetsink::base::reason::{ReasonCode, Stage};
-use jetsink::dead_letter::Format;
-use jetsink::testing::builders::envelope;
+use jetsink_base::reason::{ReasonCode, Stage};
+use jetsink_dead_letter::Format;
+use jetsink_harness::shell::Shell;
+use jetsink_harness::{DEADLINE, Rig, ServerKind, Terminal, ensure, eventually, letter, start_dlq};
+use jetsink_message::envelope::builder::envelope;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::timeout;
 
 use super::lock::{delete_lock, hold_lock};
-use crate::support::shell::Shell;
-use crate::support::{DEADLINE, Rig, ServerKind, Terminal, ensure, eventually, letter, start_dlq};
 
 async fn letters(rig: &Rig, numbers: RangeInclusive<u64>) {
     let own = |number| {

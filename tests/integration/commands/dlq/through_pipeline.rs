@@ -1,13 +1,12 @@
 //! `jetsink dlq redrive --through-pipeline` passes originals through the gate into the sink. No other consumer gets them.
 
-use jetsink::base::clock::Timestamp;
-use jetsink::base::reason::{ReasonCode, Stage};
-use jetsink::dead_letter::Format;
-use jetsink::message::envelope::{Envelope, SourceNames};
-use jetsink::testing::builders::envelope;
+use jetsink_base::clock::Timestamp;
+use jetsink_base::reason::{ReasonCode, Stage};
+use jetsink_dead_letter::Format;
+use jetsink_harness::{Daemon, Rig, Settings, dlq, letter, oversized, records, sequences, small};
+use jetsink_message::envelope::builder::envelope;
+use jetsink_message::envelope::{Envelope, SourceNames};
 use serde_json::json;
-
-use crate::support::{Daemon, Rig, Settings, dlq, letter, oversized, records, sequences, small};
 
 fn write(rig: &Rig, name: &str, settings: &Settings) -> String {
     let file = rig.folder().join(name);

@@ -1,8 +1,7 @@
 //! Dead letters with one reason and several causes are counted and selected apart.
 
+use jetsink_harness::{Daemon, RigPlan, Settings, dlq};
 use serde_json::json;
-
-use crate::support::{Daemon, RigPlan, Settings, dlq};
 
 #[tokio::test]
 async fn letters_are_counted_by_cause_and_selected_by_error_body_and_expression() {

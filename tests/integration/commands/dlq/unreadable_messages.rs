@@ -1,13 +1,12 @@
 //! The dead-letter stream also contains messages that async-nats cannot read: receiving one ends its connection.
 
-use jetsink::base::reason::{ReasonCode, Stage};
-use jetsink::dead_letter::Format;
-use jetsink::testing::builders::envelope;
+use jetsink_base::reason::{ReasonCode, Stage};
+use jetsink_dead_letter::Format;
+use jetsink_harness::{DEADLINE, RawClient, Rig, RigPlan, ServerKind, dlq, letter, start_dlq};
+use jetsink_message::envelope::builder::envelope;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 use tokio::time::timeout;
-
-use crate::support::{DEADLINE, RawClient, Rig, RigPlan, ServerKind, dlq, letter, start_dlq};
 
 const SIZE: (Stage, ReasonCode) = (Stage::Size, ReasonCode::PayloadTooLarge);
 const BLOCKS: [&[u8]; 2] = [

@@ -1,9 +1,8 @@
 //! A copy also reaches the durables whose dead letters were not selected.
 
+use jetsink_harness::audit::{audit, store};
+use jetsink_harness::{Rig, Settings, jetsink};
 use serde_json::json;
-
-use crate::support::audit::{audit, store};
-use crate::support::{Rig, Settings, jetsink};
 
 fn of_durable(rig: &Rig, name: &str) -> Settings {
     let mut settings = rig.settings();

@@ -1,11 +1,11 @@
 //! What happens to the stream, the server or the process in the middle of an export.
 
+use jetsink_harness::shell::{Job, Shell, assert_ended};
+use jetsink_harness::{CommandOutput, ServerKind};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::{assert_no_consumer, sequences};
-use crate::support::shell::{Job, Shell, assert_ended};
-use crate::support::{CommandOutput, ServerKind};
 
 /// More than the 4,000 messages that an export reads ahead of a full pipe.
 const MESSAGES: u64 = 6000;

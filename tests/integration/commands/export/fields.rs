@@ -1,7 +1,7 @@
 //! `jetsink export --propose-columns`.
 
-use crate::support::shell::Shell;
-use crate::support::{ServerKind, tool};
+use jetsink_harness::shell::Shell;
+use jetsink_harness::{ServerKind, tool};
 
 const EXPORT: &str = "jetsink export --stream ORDERS --propose-columns";
 

@@ -1,11 +1,11 @@
 //! `--follow`.
 
+use jetsink_harness::shell::{Shell, assert_ended};
+use jetsink_harness::{ServerKind, ensure, eventually};
 use rustix::process::Signal;
 use serde_json::json;
 
 use super::{assert_no_consumer, guide_commands, sequences};
-use crate::support::shell::{Shell, assert_ended};
-use crate::support::{ServerKind, ensure, eventually};
 
 /// Waits until the file `seen` has this many lines.
 async fn has_seen(shell: &Shell, count: usize) {

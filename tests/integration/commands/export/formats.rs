@@ -1,10 +1,10 @@
 //! The files of an export, and the stages of a configuration.
 
+use jetsink_harness::shell::{Shell, assert_ended};
+use jetsink_harness::{ServerKind, Tmpfs};
 use serde_json::json;
 
 use super::{assert_no_consumer, guide_section};
-use crate::support::shell::{Shell, assert_ended};
-use crate::support::{ServerKind, Tmpfs};
 
 #[tokio::test]
 async fn the_commands_of_the_guide_write_their_files_whole_or_not_at_all() {

@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use crate::support::ServerKind;
-use crate::support::shell::{Shell, assert_ended};
+use jetsink_harness::ServerKind;
+use jetsink_harness::shell::{Shell, assert_ended};
 
 fn masking(paths: &str) -> String {
     format!("--set 'transform.rules=[{{mask=[{paths}]}}]'")

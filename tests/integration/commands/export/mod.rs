@@ -10,9 +10,10 @@ mod selection;
 mod storing;
 mod terminal;
 
+use jetsink_harness::CommandOutput;
+use jetsink_harness::shell::Shell;
+
 use crate::guides::blocks;
-use crate::support::CommandOutput;
-use crate::support::shell::Shell;
 
 const GUIDE: &str = include_str!("../../../../docs/guides/export.md");
 

@@ -1,11 +1,11 @@
 //! An export has the selected messages, each time, and changes nothing at the server.
 
-use jetsink::base::clock::{Clock as _, SystemClock};
+use jetsink_base::clock::{Clock as _, SystemClock};
+use jetsink_harness::shell::{Shell, assert_ended};
+use jetsink_harness::{RawClient, ServerKind};
 use serde_json::json;
 
 use super::{assert_no_consumer, sequences};
-use crate::support::shell::{Shell, assert_ended};
-use crate::support::{RawClient, ServerKind};
 
 async fn selects_ranges_and_subjects(kind: ServerKind) {
     let shell = Shell::new(kind).await;

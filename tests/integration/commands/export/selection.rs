@@ -1,11 +1,11 @@
 //! `--where`, `--last`, `--last-per-subject` and `--set`.
 
 use async_nats::HeaderMap;
+use jetsink_harness::ServerKind;
+use jetsink_harness::shell::{Shell, assert_ended};
 use serde_json::json;
 
 use super::{assert_no_consumer, guide_commands, sequences};
-use crate::support::ServerKind;
-use crate::support::shell::{Shell, assert_ended};
 
 fn header(name: &'static str, value: &str) -> HeaderMap {
     let mut headers = HeaderMap::new();

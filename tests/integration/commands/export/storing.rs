@@ -1,11 +1,11 @@
 //! The flags of an export in the commands that store, check and audit.
 
+use jetsink_harness::shell::{Shell, assert_ended, durable};
+use jetsink_harness::{Endpoint, ServerKind, ensure, eventually};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::{assert_no_consumer, guide_commands};
-use crate::support::shell::{Shell, assert_ended, durable};
-use crate::support::{Endpoint, ServerKind, ensure, eventually};
 
 const HOOK: &str = "https://example.com/hook";
 

@@ -1,7 +1,7 @@
 //! What an export shows in a terminal.
 
-use crate::support::ServerKind;
-use crate::support::shell::Shell;
+use jetsink_harness::ServerKind;
+use jetsink_harness::shell::Shell;
 
 #[tokio::test]
 async fn a_terminal_gets_escapes_and_a_pipe_gets_the_bytes() {

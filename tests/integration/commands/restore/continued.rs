@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
+use jetsink_harness::shell::{Shell, assert_ended, printed_command};
+use jetsink_harness::{Endpoint, ServerKind, ensure, eventually_promptly};
 use rustix::process::Signal;
 use serde_json::json;
 
 use super::{record, write_archive, write_config};
-use crate::support::shell::{Shell, assert_ended, printed_command};
-use crate::support::{Endpoint, ServerKind, ensure, eventually_promptly};
 
 const RESTORE: &str = "jetsink restore --from archive --through-pipeline --yes";
 

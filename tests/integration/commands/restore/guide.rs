@@ -2,13 +2,13 @@
 
 use std::fs;
 
+use jetsink_harness::ServerKind;
+use jetsink_harness::servers::Bucket;
+use jetsink_harness::shell::Shell;
 use serde_json::Value;
 
 use super::write_config;
 use crate::guides::blocks;
-use crate::servers::Bucket;
-use crate::support::ServerKind;
-use crate::support::shell::Shell;
 
 const GUIDE: &str = include_str!("../../../../docs/guides/restore.md");
 

@@ -1,10 +1,10 @@
 //! A restore that stops is continued without holes or duplicates, or is refused.
 
+use jetsink_harness::shell::{Shell, assert_ended};
+use jetsink_harness::{Proxy, ServerKind};
 use serde_json::{Value, json};
 
 use super::{RESTORE, create_target, record, restored_sequences, write_archive};
-use crate::support::shell::{Shell, assert_ended};
-use crate::support::{Proxy, ServerKind};
 
 #[tokio::test]
 async fn a_message_that_was_refused_in_flight_is_appended_by_the_next_run() {

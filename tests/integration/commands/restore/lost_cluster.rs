@@ -3,11 +3,11 @@
 use std::fs;
 use std::ops::RangeInclusive;
 
+use jetsink_harness::shell::{Shell, assert_ended};
+use jetsink_harness::{CommandOutput, ServerKind};
 use serde_json::{Value, json};
 
 use super::{record, write_archive};
-use crate::support::shell::{Shell, assert_ended};
-use crate::support::{CommandOutput, ServerKind};
 
 const ARCHIVE: &str = "jetsink run --stream ORDERS --to archive --until-end";
 const TABLE: &str = "--stream ORDERS --to sqlite:shop.db --table orders";

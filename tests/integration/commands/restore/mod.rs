@@ -10,9 +10,8 @@ mod through_pipeline;
 
 use std::fs;
 
+use jetsink_harness::shell::Shell;
 use serde_json::{Value, json};
-
-use crate::support::shell::Shell;
 
 /// Restores the folder `archive` into the stream that [`create_target`] makes.
 const RESTORE: &str = "jetsink restore --from archive --to COPY --to-subject 'copy.{subject}'";

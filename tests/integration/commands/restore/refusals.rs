@@ -2,11 +2,11 @@
 
 use std::fs;
 
+use jetsink_harness::ServerKind;
+use jetsink_harness::shell::{Shell, assert_ended};
 use serde_json::json;
 
 use super::{RESTORE, create_target, record, restored_sequences, write_archive, write_config};
-use crate::support::ServerKind;
-use crate::support::shell::{Shell, assert_ended};
 
 #[tokio::test]
 async fn a_target_that_leads_back_to_the_source_is_refused() {

@@ -1,15 +1,15 @@
 //! Stream, archive, new stream: the same messages, each once, also if the restore is killed.
 
 use async_nats::{ConnectOptions, HeaderMap};
+use jetsink_harness::servers::Bucket;
+use jetsink_harness::shell::Shell;
+use jetsink_harness::{
+    Client, Server, ServerKind, ServerPlan, Stored, ensure, eventually_promptly, number_from_env,
+};
 use rustix::process::Signal;
 use serde_json::json;
 
 use super::write_config;
-use crate::servers::Bucket;
-use crate::support::shell::Shell;
-use crate::support::{
-    Client, Server, ServerKind, ServerPlan, Stored, ensure, eventually_promptly, number_from_env,
-};
 
 const MESSAGES_PER_KILL: u64 = 100;
 const DEFAULT_FILES: &str = "[sink.file]\ndirectory = 'archive'";

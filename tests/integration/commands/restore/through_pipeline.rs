@@ -1,13 +1,13 @@
 //! `--through-pipeline`: a table is rebuilt from an archive.
 
 use async_nats::HeaderMap;
+use jetsink_harness::ServerKind;
+use jetsink_harness::shell::{Shell, assert_ended};
 use rusqlite::Connection;
 use serde_json::{Value, json};
 
 use super::{RESTORE, create_target, record, write_archive, write_config};
 use crate::commands::run::changes::support::{accepting_by_variable, refused};
-use crate::support::ServerKind;
-use crate::support::shell::{Shell, assert_ended};
 
 const REBUILD: &str = "jetsink restore --from archive -c table.toml --through-pipeline --yes";
 const TABLE: &str = "[sink]\ntype = 'sqlite'\n[sink.sqlite]\npath = 'shop.db'\ntable = 'stock'\n\

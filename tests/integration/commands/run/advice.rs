@@ -2,12 +2,11 @@
 
 use std::fs;
 
+use jetsink_harness::ServerKind;
+use jetsink_harness::servers::Postgres;
+use jetsink_harness::shell::{Shell, assert_ended};
 use regex::Regex;
 use serde_json::{Value, json};
-
-use crate::servers::Postgres;
-use crate::support::ServerKind;
-use crate::support::shell::{Shell, assert_ended};
 
 /// `init` keeps the password out of the file, and says which variable to set.
 async fn with_database() -> (Shell, Postgres) {

@@ -2,12 +2,12 @@
 
 use std::fs;
 
+use jetsink_harness::servers::Bucket;
+use jetsink_harness::shell::{Shell, assert_ended, durable};
+use jetsink_harness::{CommandOutput, ServerKind, sequences};
 use serde_json::{Value, json};
 
 use super::changes::support::{accepting, refused};
-use crate::servers::Bucket;
-use crate::support::shell::{Shell, assert_ended, durable};
-use crate::support::{CommandOutput, ServerKind, sequences};
 
 const RUN: &str = "jetsink run --stream ORDERS --until-end";
 const UNINDEXED: &str = "but no index";

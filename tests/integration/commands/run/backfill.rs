@@ -1,11 +1,10 @@
 //! `--until-end`, `--until-sequence` and `--until`.
 
 use futures_util::StreamExt as _;
+use jetsink_harness::shell::{Shell, assert_ended, durable};
+use jetsink_harness::{CommandOutput, Endpoint, ServerKind, on_both, sequences};
 use rustix::process::Signal;
 use serde_json::{Value, json};
-
-use crate::support::shell::{Shell, assert_ended, durable};
-use crate::support::{CommandOutput, Endpoint, ServerKind, on_both, sequences};
 
 fn printed(ran: &CommandOutput) -> Vec<u64> {
     let sequence = |record: &Value| record["stream_sequence"].as_u64().unwrap();

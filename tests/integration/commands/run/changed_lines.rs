@@ -3,8 +3,8 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
-use crate::support::shell::{Shell, assert_ended, durable};
-use crate::support::{Endpoint, ServerKind};
+use jetsink_harness::shell::{Shell, assert_ended, durable};
+use jetsink_harness::{Endpoint, ServerKind};
 
 const RUN: &str = "jetsink run --stream ORDERS --until-end";
 

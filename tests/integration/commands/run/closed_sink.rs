@@ -1,12 +1,12 @@
 //! What a backfill and `check --connect` do for each reason why an SQL sink cannot open.
 
+use jetsink_harness::servers::{Clickhouse, Mysql, Postgres};
+use jetsink_harness::shell::Shell;
+use jetsink_harness::{ServerKind, free_port};
 use rustix::process::Signal;
 
 use self::Backfill::{Exits, Waits};
 use crate::guides::table_recipes::database::Database;
-use crate::servers::{Clickhouse, Mysql, Postgres};
-use crate::support::shell::Shell;
-use crate::support::{ServerKind, free_port};
 
 const DOWN: &str = "sink_down";
 const TABLE: &str = "sink_table";

@@ -1,9 +1,8 @@
 //! The steps of a start share one connection with the pipeline.
 
+use jetsink_harness::shell::Shell;
+use jetsink_harness::{DEADLINE, Proxy, ServerKind, ensure, eventually, free_port, request};
 use rustix::process::Signal;
-
-use crate::support::shell::Shell;
-use crate::support::{DEADLINE, Proxy, ServerKind, ensure, eventually, free_port, request};
 
 const FLAGS: &str = "--stream ORDERS --to sqlite:a.db";
 

@@ -1,10 +1,9 @@
 //! The forms of `--to`, at the real destinations.
 
+use jetsink_harness::ServerKind;
+use jetsink_harness::servers::Postgres;
+use jetsink_harness::shell::{Shell, assert_ended, durable};
 use serde_json::json;
-
-use crate::servers::Postgres;
-use crate::support::ServerKind;
-use crate::support::shell::{Shell, assert_ended, durable};
 
 #[tokio::test]
 async fn the_file_of_init_continues_a_run_into_postgres_without_its_password() {

@@ -2,12 +2,12 @@
 
 use std::fs;
 
+use jetsink_harness::shell::{Shell, assert_ended};
+use jetsink_harness::{Endpoint, ServerKind, sequences};
 use rustix::process::Signal;
 use serde_json::json;
 
 use super::watchers::create_durable;
-use crate::support::shell::{Shell, assert_ended};
-use crate::support::{Endpoint, ServerKind, sequences};
 
 const BACKFILL: &str = "jetsink run -c all --until-end --dlq-init";
 const AUDIT: &str = "jetsink audit -c all";

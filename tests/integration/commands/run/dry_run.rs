@@ -5,10 +5,9 @@ use std::io::ErrorKind;
 use std::net::TcpListener;
 
 use async_nats::HeaderMap;
+use jetsink_harness::shell::{Shell, assert_ended};
+use jetsink_harness::{CommandOutput, Endpoint, ServerKind, on_both};
 use serde_json::{Value, json};
-
-use crate::support::shell::{Shell, assert_ended};
-use crate::support::{CommandOutput, Endpoint, ServerKind, on_both};
 
 const DRY_RUN: &str = "jetsink run --stream ORDERS --dry-run";
 const ORDER: &str = r#"{"id":17,"total":12.5,"customer":{"name":"Ada"}}"#;

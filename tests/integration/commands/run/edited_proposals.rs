@@ -2,13 +2,13 @@
 
 use std::fs;
 
+use jetsink_harness::recipe::warnings_in;
+use jetsink_harness::servers::Postgres;
+use jetsink_harness::shell::{assert_ended, printed_command};
 use serde_json::json;
 
 use super::proposals::{PROPOSE, publish, shell_with};
 use crate::guides::table_recipes::database::Database;
-use crate::servers::Postgres;
-use crate::support::recipe::warnings_in;
-use crate::support::shell::{assert_ended, printed_command};
 
 /// Applies the next line of the file `edits` as a script of sed.
 const EDITOR: &str = r#"export EDITOR=false VISUAL='sh ./editor'; echo 'sed -i "$(head -n 1 edits)" "$1" && sed -i 1d edits' > editor"#;

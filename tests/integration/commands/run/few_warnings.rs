@@ -2,13 +2,13 @@
 
 use std::fs;
 
+use jetsink_harness::recipe::warnings_in;
+use jetsink_harness::shell::Shell;
+use jetsink_harness::{Endpoint, ensure, eventually};
 use serde_json::{Value, json};
 
 use super::proposals::{PROPOSE, publish, shell_with};
 use crate::guides::table_recipes::database::Database;
-use crate::support::recipe::warnings_in;
-use crate::support::shell::Shell;
-use crate::support::{Endpoint, ensure, eventually};
 
 /// Publishes the events, and returns the warnings of a command that must succeed.
 async fn warnings_after(shell: &Shell, events: &[Value], command: &str) -> Vec<String> {

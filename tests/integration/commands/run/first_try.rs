@@ -1,12 +1,12 @@
 //! From the shortest `jetsink run` to rows in a table, with only the commands that jetsink prints.
 
+use jetsink_harness::ServerKind;
+use jetsink_harness::servers::{Clickhouse, Mysql, Postgres};
+use jetsink_harness::shell::{Shell, assert_ended};
 use rustix::process::Signal;
 use serde_json::json;
 
 use crate::guides::table_recipes::database::Database;
-use crate::servers::{Clickhouse, Mysql, Postgres};
-use crate::support::ServerKind;
-use crate::support::shell::{Shell, assert_ended};
 
 /// 2026-12-20 at 10:00 UTC.
 const MILLISECONDS: u64 = 1_797_760_800_000;

@@ -2,12 +2,13 @@
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
-use jetsink::base::clock::{Clock as _, SystemClock};
+use jetsink_base::clock::{Clock as _, SystemClock};
+use jetsink_harness::shell::{Shell, assert_ended, durable};
+use jetsink_harness::{
+    CommandOutput, Endpoint, ServerKind, ensure, eventually_promptly, sequences,
+};
 use rustix::process::Signal;
 use serde_json::json;
-
-use crate::support::shell::{Shell, assert_ended, durable};
-use crate::support::{CommandOutput, Endpoint, ServerKind, ensure, eventually_promptly, sequences};
 
 #[tokio::test]
 async fn two_lines_run_side_by_side_in_the_selected_context_and_survive_sighup() {

@@ -2,11 +2,10 @@
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
+use jetsink_harness::shell::{Shell, assert_ended};
+use jetsink_harness::{Endpoint, ServerKind, ensure, eventually, on_both};
 use rustix::process::Signal;
 use serde_json::{Value, json};
-
-use crate::support::shell::{Shell, assert_ended};
-use crate::support::{Endpoint, ServerKind, ensure, eventually, on_both};
 
 const BACKFILL: &str = "jetsink run --stream ORDERS --to - --until-end";
 

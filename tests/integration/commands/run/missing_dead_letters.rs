@@ -2,11 +2,10 @@
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
+use jetsink_harness::shell::{Shell, assert_ended};
+use jetsink_harness::{DEADLINE, Endpoint, ServerKind, free_port, on_both, request, sequences};
 use rustix::process::Signal;
 use serde_json::{Value, json};
-
-use crate::support::shell::{Shell, assert_ended};
-use crate::support::{DEADLINE, Endpoint, ServerKind, free_port, on_both, request, sequences};
 
 const BACKFILL: &str = "jetsink run --stream ORDERS --until-end --set consumer.ack_wait=2s \
     --set size_policy.max_payload_bytes=16B";

@@ -1,9 +1,8 @@
 //! What a new user guesses either works, or gets the right word.
 
+use jetsink_harness::shell::{Shell, assert_ended, durable};
+use jetsink_harness::{DEADLINE, ServerKind, ensure, eventually, free_port, request};
 use serde_json::Value;
-
-use crate::support::shell::{Shell, assert_ended, durable};
-use crate::support::{DEADLINE, ServerKind, ensure, eventually, free_port, request};
 
 const RUN: &str = "jetsink run --stream ORDERS --until-end";
 

@@ -2,11 +2,10 @@
 
 use std::fs;
 
+use jetsink_harness::shell::Shell;
+use jetsink_harness::{ServerKind, Trace, ensure, eventually};
 use rustix::process::Signal;
 use serde_json::Value;
-
-use crate::support::shell::Shell;
-use crate::support::{ServerKind, Trace, ensure, eventually};
 
 const RUN: &str = "jetsink run --stream ORDERS --durable w --to -";
 

@@ -1,11 +1,11 @@
 //! A proposal for an existing table is tried on its sample, and on the table's rows.
 
+use jetsink_harness::servers::{Mysql, Postgres};
+use jetsink_harness::shell::{Shell, assert_ended};
+use jetsink_harness::{CommandOutput, ServerKind};
 use serde_json::{Value, json};
 
 use crate::guides::table_recipes::database::Database;
-use crate::servers::{Mysql, Postgres};
-use crate::support::shell::{Shell, assert_ended};
-use crate::support::{CommandOutput, ServerKind};
 
 struct Proposing<'a> {
     shell: Shell,

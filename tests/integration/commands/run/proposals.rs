@@ -2,12 +2,12 @@
 
 use std::fs;
 
+use jetsink_harness::servers::{Clickhouse, Mysql, Postgres};
+use jetsink_harness::shell::{Shell, assert_ended};
+use jetsink_harness::{CommandOutput, ServerKind};
 use serde_json::{Value, json};
 
 use crate::guides::table_recipes::database::Database;
-use crate::servers::{Clickhouse, Mysql, Postgres};
-use crate::support::shell::{Shell, assert_ended};
-use crate::support::{CommandOutput, ServerKind};
 
 const RUN: &str = "jetsink run --stream ORDERS --until-end";
 pub(super) const PROPOSE: &str = "jetsink run --stream ORDERS --until-end --propose-columns";

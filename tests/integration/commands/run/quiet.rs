@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
+use jetsink_harness::shell::Shell;
+use jetsink_harness::{Daemon, ServerKind, ensure, eventually};
 use serde_json::json;
 use tokio::time::timeout;
 
 use super::watchers::{create_durable, has_metric, terminate};
-use crate::support::shell::Shell;
-use crate::support::{Daemon, ServerKind, ensure, eventually};
 
 /// Returns once the daemon has not asked about any consumer for twice the usual watch interval.
 async fn becomes_quiet(shell: &Shell) {

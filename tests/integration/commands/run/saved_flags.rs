@@ -2,12 +2,12 @@
 
 use std::fs;
 
+use jetsink_harness::shell::{Shell, assert_ended};
+use jetsink_harness::{DEADLINE, eventually, free_port, request};
 use serde_json::json;
 
 use super::proposals::{PROPOSE, publish, shell_with};
 use crate::guides::table_recipes::database::Database;
-use crate::support::shell::{Shell, assert_ended};
-use crate::support::{DEADLINE, eventually, free_port, request};
 
 pub(super) fn edit(shell: &Shell, file: &str, old: &str, new: &str) {
     let text = fs::read_to_string(shell.path(file)).unwrap();

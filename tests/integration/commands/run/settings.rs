@@ -1,10 +1,9 @@
 //! A file, variables and flags give the same settings.
 
+use jetsink_harness::shell::{Shell, assert_ended};
+use jetsink_harness::{Endpoint, ServerKind};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
 use serde_json::json;
-
-use crate::support::shell::{Shell, assert_ended};
-use crate::support::{Endpoint, ServerKind};
 
 const FILE: &str = r#"
 nats = { servers = "URL", user = "app", password_file = "password", tls = { ca_file = "own.crt", certificate_file = "own.crt", key_file = "own.key" } }

@@ -2,13 +2,13 @@
 
 use std::fs;
 
+use jetsink_harness::ServerKind;
+use jetsink_harness::servers::Postgres;
+use jetsink_harness::shell::{Shell, assert_ended, printed_command};
 use serde_json::json;
 
 use super::saved_flags::edit;
 use crate::guides::table_recipes::database::Database;
-use crate::servers::Postgres;
-use crate::support::ServerKind;
-use crate::support::shell::{Shell, assert_ended, printed_command};
 
 const OF_DIRECTORY: &str = "jetsink run -c pipelines --until-end";
 

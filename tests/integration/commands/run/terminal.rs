@@ -1,10 +1,9 @@
 //! What `jetsink run` shows on a terminal.
 
+use jetsink_harness::shell::Shell;
+use jetsink_harness::{Endpoint, ServerKind};
 use regex::Regex;
 use rustix::process::Signal;
-
-use crate::support::shell::Shell;
-use crate::support::{Endpoint, ServerKind};
 
 const ERASE_LINE: &str = "\r\x1b[2K";
 

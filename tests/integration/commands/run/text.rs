@@ -1,9 +1,8 @@
 //! `--format text`: payloads reach each destination as they are.
 
+use jetsink_harness::shell::{Shell, assert_ended};
+use jetsink_harness::{Endpoint, ServerKind};
 use serde_json::json;
-
-use crate::support::shell::{Shell, assert_ended};
-use crate::support::{Endpoint, ServerKind};
 
 const RUN: &str = "jetsink run --stream ORDERS --until-end";
 const LINES: &str = "GET \"/\" 200\npanic\n  at main\n\n{ \"a\": 1 }\n";

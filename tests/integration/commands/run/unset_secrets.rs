@@ -2,10 +2,9 @@
 
 use std::fs;
 
+use jetsink_harness::shell::{Shell, assert_ended};
+use jetsink_harness::{ServerKind, free_port};
 use rustix::process::Signal;
-
-use crate::support::shell::{Shell, assert_ended};
-use crate::support::{ServerKind, free_port};
 
 const VARIABLE: &str = "UNSET_SECRET";
 const BACKFILL: &str = "exec jetsink run --until-end";

@@ -1,11 +1,10 @@
 //! `jetsink init --watch '*'`: dead letters for all durables of a team.
 
 use futures_util::StreamExt as _;
+use jetsink_harness::shell::{Shell, assert_ended};
+use jetsink_harness::{DEADLINE, Daemon, ServerKind, ensure, eventually, on_both};
 use serde_json::{Value, json};
 use tokio::time::timeout;
-
-use crate::support::shell::{Shell, assert_ended};
-use crate::support::{DEADLINE, Daemon, ServerKind, ensure, eventually, on_both};
 
 const SET_UP: &str = "jetsink init --watch '*' && jetsink dlq init -c watchers";
 

@@ -2,13 +2,13 @@
 
 use std::fs;
 
+use jetsink_harness::free_port;
+use jetsink_harness::servers::Postgres;
 use serde::Deserialize as _;
 use serde_json::Value;
 
 use super::machine::{Machine, stop};
 use crate::guides::blocks;
-use crate::servers::Postgres;
-use crate::support::free_port;
 
 const CHART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/helm");
 

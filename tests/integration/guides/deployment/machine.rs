@@ -4,15 +4,15 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt as _, chown};
 
 use async_nats::ConnectOptions;
+use jetsink_harness::servers::Postgres;
+use jetsink_harness::shell::{Job, Shell};
+use jetsink_harness::{
+    Client, Server, ServerKind, ServerPlan, ensure, eventually, free_port, sequences,
+};
 use rustix::process::Signal;
 use serde_json::json;
 
 use crate::guides::examples::guide;
-use crate::servers::Postgres;
-use crate::support::shell::{Job, Shell};
-use crate::support::{
-    Client, Server, ServerKind, ServerPlan, ensure, eventually, free_port, sequences,
-};
 
 const NATS_PASSWORD: &str = "made-up";
 const UNPRIVILEGED_ID: u32 = 65532;

@@ -1,10 +1,10 @@
 //! docs/guides/production-host.md, with the command line of jetsink.service.
 
+use jetsink_harness::servers::Postgres;
 use rustix::process::Signal;
 
 use super::machine::{Machine, stop};
 use crate::guides::blocks;
-use crate::servers::Postgres;
 
 const UNIT: &str = include_str!("../../../../deploy/systemd/jetsink.service");
 

@@ -1,7 +1,7 @@
 //! The tables whose ordinary life the copy must follow: `articles` is migrated and has long values,
 //! and `prices` is truncated and reloaded.
 
-use jetsink::disposition::Rng;
+use jetsink_base::backoff::Rng;
 
 pub(super) const SCHEMA: [&str; 2] = [
     "CREATE TABLE articles (id int PRIMARY KEY, title varchar(40) NOT NULL, legacy int NOT NULL, body text)",

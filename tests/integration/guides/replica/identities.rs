@@ -1,10 +1,10 @@
 //! The events of a PostgreSQL source that lacks `REPLICA IDENTITY FULL`.
 
+use jetsink_harness::servers::{Mysql, Postgres};
 use serde_json::{Value, json};
 
 use super::Replica;
 use crate::guides::table_recipes::database::Database;
-use crate::servers::{Mysql, Postgres};
 
 impl Replica {
     /// Publishes an event of the table `accounts`, with its schema.

@@ -1,14 +1,14 @@
 //! The subjects that `init` leaves out or redirects, and its remedies.
 
+use jetsink_harness::servers::Postgres;
+use jetsink_harness::shell::assert_ended;
+use jetsink_harness::{CommandOutput, ensure, eventually};
 use serde_json::json;
 
 use super::Replica;
 use crate::guides::blocks;
 use crate::guides::examples::guide;
 use crate::guides::table_recipes::database::Database;
-use crate::servers::Postgres;
-use crate::support::shell::assert_ended;
-use crate::support::{CommandOutput, ensure, eventually};
 
 impl Replica {
     /// Runs the SQL at the end of the line about a subject that was left out.

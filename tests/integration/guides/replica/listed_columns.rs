@@ -1,10 +1,10 @@
 //! When a replica follows its source, and when it stores only the columns that its file lists.
 
+use jetsink_harness::shell::assert_ended;
 use serde_json::json;
 
 use super::Replica;
 use crate::guides::table_recipes::database::Database;
-use crate::support::shell::assert_ended;
 
 #[tokio::test]
 async fn a_replica_follows_its_source_and_must_choose_if_it_lists_more_than_its_key() {

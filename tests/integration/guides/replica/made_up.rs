@@ -1,13 +1,13 @@
 //! The source is a SQLite database in memory, whose triggers write events like Debezium's.
 
-use jetsink::disposition::Rng;
+use jetsink_base::backoff::Rng;
+use jetsink_harness::servers::{Mysql, Postgres};
+use jetsink_harness::shell::assert_ended;
 use rusqlite::{Connection, ErrorCode};
 
 use super::articles::{self, Articles};
 use super::{Replica, random_change};
 use crate::guides::table_recipes::database::Database;
-use crate::servers::{Mysql, Postgres};
-use crate::support::shell::assert_ended;
 
 const TABLES: [&str; 5] = ["teams", "users", "orders", "articles", "prices"];
 const SCHEMA: [&str; 4] = [

@@ -1,13 +1,13 @@
 //! The wait for a migration, and the ways out of it.
 
+use jetsink_harness::servers::Postgres;
+use jetsink_harness::{ensure, eventually};
 use rustix::process::Signal;
 use serde_json::json;
 
 use super::Replica;
 use crate::guides::blocks;
 use crate::guides::table_recipes::database::Database;
-use crate::servers::Postgres;
-use crate::support::{ensure, eventually};
 
 impl Replica {
     /// Returns a copy whose table `users` has the row of the first event.

@@ -19,14 +19,14 @@ use std::fs;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use jetsink::disposition::Rng;
+use jetsink_base::backoff::Rng;
+use jetsink_harness::shell::Job;
+use jetsink_harness::{CommandOutput, ensure, eventually, eventually_promptly, pace};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use self::articles::MIGRATIONS;
 use super::all_tables::Replica;
-use crate::support::shell::Job;
-use crate::support::{CommandOutput, ensure, eventually, eventually_promptly, pace};
 
 /// Few ids and addresses, so that both are soon used again.
 const USERS: u64 = 30;

@@ -2,14 +2,14 @@
 //!
 //! MySQL's default `sql_mode` refuses to create a column with a zero date, so the tests clear that mode.
 
+use jetsink_harness::servers::Mysql;
+use jetsink_harness::shell::assert_ended;
 use serde_json::json;
 
 use super::Replica;
 use super::init::assert_prints_settings;
 use super::reload_steps::checksums;
 use crate::guides::table_recipes::database::Database;
-use crate::servers::Mysql;
-use crate::support::shell::assert_ended;
 
 #[tokio::test]
 async fn init_names_only_the_columns_that_a_snapshot_changes() {

@@ -1,5 +1,8 @@
 //! Reloads, later copies, and the warnings about differences that cause no error.
 
+use jetsink_harness::servers::Postgres;
+use jetsink_harness::shell::assert_ended;
+use jetsink_harness::{ensure, eventually};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -8,9 +11,6 @@ use super::reload_steps::checksums;
 use crate::guides::all_tables::SHOWN_DATABASE;
 use crate::guides::blocks;
 use crate::guides::table_recipes::database::Database;
-use crate::servers::Postgres;
-use crate::support::shell::assert_ended;
-use crate::support::{ensure, eventually};
 
 impl Replica {
     async fn has_users(&self, count: usize) {

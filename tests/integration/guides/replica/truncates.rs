@@ -1,10 +1,10 @@
 //! A `TRUNCATE` of the source, and a second snapshot.
 
+use jetsink_harness::servers::Postgres;
 use serde_json::json;
 
 use super::Replica;
 use crate::guides::table_recipes::database::Database;
-use crate::servers::Postgres;
 
 const FILE: &str = "-c pipelines/shop.public.users.toml";
 

@@ -1,12 +1,12 @@
 //! The values that Debezium spells in its own way, and its placeholder for a long value.
 
+use jetsink_harness::servers::{Mysql, Postgres};
+use jetsink_harness::shell::assert_ended;
+use jetsink_harness::{ensure, eventually};
 use serde_json::{Value, json};
 
 use super::Replica;
 use crate::guides::table_recipes::database::Database;
-use crate::servers::{Mysql, Postgres};
-use crate::support::shell::assert_ended;
-use crate::support::{ensure, eventually};
 
 const JSON: &str = "io.debezium.data.Json";
 const PLACEHOLDER: &str = "__debezium_unavailable_value";

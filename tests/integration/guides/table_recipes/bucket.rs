@@ -1,11 +1,11 @@
 //! A key-value bucket as a table.
 
 use async_nats::HeaderMap;
+use jetsink_harness::{Daemon, Rig, Settings, eventually};
 use serde_json::{Value, json};
 
 use super::database::Database;
 use super::recipe;
-use crate::support::{Daemon, Rig, Settings, eventually};
 
 const STREAM: &str = "KV_stock";
 const SECOND: u64 = 1_000_000_000;

@@ -2,17 +2,17 @@
 
 use std::sync::Arc;
 
-use jetsink::delivery::Sink;
-use jetsink::diagnostics::Finding;
-use jetsink::disposition::Fault;
-use jetsink::message::envelope::{Envelope, SourceNames};
-use jetsink::sinks::SinkTable;
-use jetsink::testing::conformance::{message, write_now};
+use jetsink_conformance::write_now;
+use jetsink_delivery::Sink;
+use jetsink_diagnostics::Finding;
+use jetsink_disposition::Fault;
+use jetsink_harness::Settings;
+use jetsink_harness::servers::{Clickhouse, Mysql, Postgres};
+use jetsink_message::envelope::{Envelope, SourceNames};
+use jetsink_sinks::SinkTable;
+use jetsink_sinks_kit::conformance::message;
 use rusqlite::types::Value;
 use tempfile::TempDir;
-
-use crate::servers::{Clickhouse, Mysql, Postgres};
-use crate::support::Settings;
 
 pub(crate) enum Database {
     Postgres(Postgres),

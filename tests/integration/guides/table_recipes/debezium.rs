@@ -1,11 +1,11 @@
 //! `decode = "debezium"`, with a daemon.
 
+use jetsink_harness::audit::{audit, counts};
+use jetsink_harness::{Daemon, Rig, RigPlan, Settings, jetsink};
 use serde_json::{Value, json};
 
 use super::database::Database;
 use super::recipe;
-use crate::support::audit::{audit, counts};
-use crate::support::{Daemon, Rig, RigPlan, Settings, jetsink};
 
 pub(super) const SUBJECT: &str = "src.customers";
 

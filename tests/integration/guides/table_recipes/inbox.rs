@@ -1,7 +1,8 @@
 //! Set-ups from before the setting `ledger`: a trigger on jetsink's table fills the application's.
 
+use jetsink_harness::servers::Postgres;
+
 use super::database::{Database, messages, write};
-use crate::servers::Postgres;
 
 const INBOX: &str = r#"[sink.postgres]
 table = "inbox"

@@ -1,8 +1,8 @@
 //! `rows`.
 
-use jetsink::base::clock::Timestamp;
-use jetsink::disposition::Fault;
-use jetsink::testing::conformance::write_now;
+use jetsink_base::clock::Timestamp;
+use jetsink_conformance::write_now;
+use jetsink_disposition::Fault;
 use serde_json::json;
 
 use super::database::{Database, messages, write};

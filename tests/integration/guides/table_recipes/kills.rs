@@ -1,10 +1,11 @@
 //! `rows` with a daemon that is killed again and again.
 
+use jetsink_harness::servers::Postgres;
+use jetsink_harness::{Daemon, RigPlan, ensure, eventually_promptly, number_from_env};
+
 use super::database::Database;
 use super::items::order;
 use super::recipe;
-use crate::servers::Postgres;
-use crate::support::{Daemon, RigPlan, ensure, eventually_promptly, number_from_env};
 
 const BACKLOG: u64 = 200;
 const SKUS: [&str; 7] = ["a", "b", "c", "d", "e", "f", "g"];

@@ -12,9 +12,10 @@ mod model;
 mod parents;
 mod routing;
 
+use jetsink_harness::servers::{Clickhouse, Mysql, Postgres};
+
 use self::database::Database;
 use super::blocks;
-use crate::servers::{Clickhouse, Mysql, Postgres};
 
 const PAGE: &str = include_str!("../../../../docs/guides/table-recipes.md");
 

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use jetsink_harness::audit::audit;
+use jetsink_harness::{Daemon, Rig, RigPlan, Settings, ensure, eventually_promptly};
 use serde_json::json;
 
 use super::database::Database;
 use super::{debezium, recipe};
-use crate::support::audit::audit;
-use crate::support::{Daemon, Rig, RigPlan, Settings, ensure, eventually_promptly};
 
 const KILLS: u64 = 3;
 const CHANGES_PER_KILL: u64 = 80;

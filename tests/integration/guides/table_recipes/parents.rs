@@ -1,6 +1,6 @@
 //! `parent_key`.
 
-use jetsink::message::envelope::Envelope;
+use jetsink_message::envelope::Envelope;
 use serde_json::json;
 
 use super::database::{Database, messages, write};

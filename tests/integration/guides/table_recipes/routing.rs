@@ -1,6 +1,6 @@
 //! `tables`.
 
-use jetsink::base::clock::Timestamp;
+use jetsink_base::clock::Timestamp;
 
 use super::database::{Database, messages, write};
 use super::recipe;

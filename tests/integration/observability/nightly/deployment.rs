@@ -6,15 +6,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use async_nats::ConnectOptions;
-use serde_json::json;
-use tempfile::TempDir;
-use tokio_util::task::AbortOnDropHandle;
-
-use crate::servers::{Bucket, Postgres};
-use crate::support::{
+use jetsink_harness::servers::{Bucket, Postgres};
+use jetsink_harness::{
     Client, Daemon, Jetsink, Server, ServerPlan, Settings, ensure, eventually, free_port, pace,
     small,
 };
+use serde_json::json;
+use tempfile::TempDir;
+use tokio_util::task::AbortOnDropHandle;
 
 /// These streams have a limit on their messages, and go into files.
 pub(super) const CAPPED: [&str; 3] = ["CLICKS", "SCANS", "VIEWS"];

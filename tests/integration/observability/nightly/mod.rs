@@ -6,12 +6,12 @@ mod monitoring;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use jetsink_harness::{ensure, eventually, small};
 use rustix::process::Signal;
 use tokio::time::Instant;
 
 use self::deployment::{CAPPED, Deployment, MAX_MESSAGES, TABLES, nats_users, streams};
 use self::monitoring::Monitoring;
-use crate::support::{ensure, eventually, small};
 
 #[tokio::test]
 async fn a_healthy_day_pages_nobody_and_a_loss_does() {

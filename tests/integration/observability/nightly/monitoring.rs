@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
+use jetsink_harness::{Endpoint, clean_command, curl, ensure, eventually, free_port, tool};
 use regex::{Captures, Regex};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -13,7 +14,6 @@ use tokio::process::{Child, Command};
 use tokio::time::Instant;
 
 use crate::guides::blocks;
-use crate::support::{Endpoint, clean_command, curl, ensure, eventually, free_port, tool};
 
 const RULES: &str = include_str!("../../../../deploy/prometheus/alerts.yml");
 const GUIDE: &str = include_str!("../../../../docs/guides/monitoring.md");

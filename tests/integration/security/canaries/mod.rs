@@ -9,10 +9,11 @@ use std::path::Path;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::future::{join, join_all};
+use jetsink_harness::gate::gate_settings;
+use jetsink_harness::{
+    Daemon, Jetsink, RawClient, RigPlan, Server, ServerPlan, ensure, eventually,
+};
 use serde_json::{Value, json};
-
-use crate::support::gate::gate_settings;
-use crate::support::{Daemon, Jetsink, RawClient, RigPlan, Server, ServerPlan, ensure, eventually};
 
 const PAYLOAD: &str = "CANARY-PAYLOAD";
 const HEADER: &str = "CANARY-HEADER";

@@ -6,8 +6,7 @@ use axum::http::StatusCode;
 use axum::http::header::LOCATION;
 use axum::response::IntoResponse as _;
 use futures_util::future::join_all;
-
-use crate::support::{Daemon, Endpoint, Jetsink, Rig, Settings, eventually, free_port};
+use jetsink_harness::{Daemon, Endpoint, Jetsink, Rig, Settings, eventually, free_port};
 
 const CANARY: &str = "CANARY";
 const WEBHOOK: &str = "/services/T0/CANARY-IN-PATH?key=a@CANARY-IN-QUERY";

@@ -9,13 +9,13 @@ mod values;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use jetsink::disposition::Rng;
+use jetsink_base::backoff::Rng;
+use jetsink_harness::servers::iceberg::pyiceberg;
+use jetsink_harness::servers::{Bucket, IcebergReader};
+use jetsink_harness::{Daemon, Rig, RigPlan, Settings, number_from_env};
 
 use self::queries::Engine;
 use self::values::{Kind, Sample};
-use crate::servers::iceberg::pyiceberg;
-use crate::servers::{Bucket, IcebergReader};
-use crate::support::{Daemon, Rig, RigPlan, Settings, number_from_env};
 
 const MESSAGES: usize = 30;
 

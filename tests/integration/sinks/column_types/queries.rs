@@ -4,11 +4,11 @@
 use std::cmp::Ordering;
 use std::ops::Range;
 
+use jetsink_harness::servers::IcebergReader::{self, Clickhouse, DuckDb};
 use serde_json::{Value, json};
 
 use super::Column;
 use super::values::{DAY_MICROS, Kind, Sample};
-use crate::servers::IcebergReader::{self, Clickhouse, DuckDb};
 
 /// 1970 to 2149. For other days, the engines can look in the wrong partition.
 const PARTITIONED_DAYS: Range<i128> = 0..65_536;

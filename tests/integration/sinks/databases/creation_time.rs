@@ -3,12 +3,12 @@
 
 use std::fs;
 
+use jetsink_harness::servers::{Clickhouse, Mysql, Postgres};
+use jetsink_harness::{Daemon, Rig, RigPlan, Settings, dlq};
 use serde_json::Value;
 
 use super::{Database, settings};
-use crate::servers::{Clickhouse, Mysql, Postgres};
 use crate::sinks::object_store::upgrade::{server_with_changed_creation_time, written};
-use crate::support::{Daemon, Rig, RigPlan, Settings, dlq};
 
 impl Database {
     /// Creates the table of the vector. Returns the settings for it.
@@ -176,7 +176,7 @@ async fn dead_letters_from_before_the_change_can_be_redriven_and_replace_no_newe
 async fn a_directory_still_shows_that_the_durable_of_its_stream_was_deleted() {
     let rig = server_with_changed_creation_time().await;
     run(&rig, &rig.settings()).await;
-    let before_the_change = jetsink::jetstream::api::nanoseconds("2026-12-26T04:03:06.860173202Z");
+    let before_the_change = jetsink_jetstream::api::nanoseconds("2026-12-26T04:03:06.860173202Z");
     fs::write(
         rig.sink().join(".jetsink/stream"),
         before_the_change.to_string(),

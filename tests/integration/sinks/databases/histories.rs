@@ -4,12 +4,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use jetsink::base::clock::Timestamp;
-use jetsink::delivery::{BoxFuture, Sink, StreamHistory, StreamUnavailable};
-use jetsink::disposition::Fault;
-use jetsink::message::envelope::{Envelope, Origin};
-use jetsink::testing::builders;
-use jetsink::testing::conformance::write_now;
+use jetsink_base::clock::Timestamp;
+use jetsink_conformance::write_now;
+use jetsink_delivery::{BoxFuture, Sink, StreamHistory, StreamUnavailable};
+use jetsink_disposition::Fault;
+use jetsink_message::envelope::{Envelope, Origin, builder};
 use parking_lot::Mutex;
 use tempfile::TempDir;
 use tokio::sync::OnceCell;
@@ -46,7 +45,7 @@ impl Stream {
             let body = format!(
                 r#"{{"id":{id},"name":"it's \\{id}","day":"2026-01-1{id}","state":"{state}"}}"#
             );
-            let message = builders::envelope(sequence).payload(body);
+            let message = builder::envelope(sequence).payload(body);
             message.stored_at(time).build()
         };
         ids.iter().map(&mut publish).collect()

@@ -6,15 +6,15 @@
 use std::path::Path;
 
 use async_nats::ConnectOptions;
-use jetsink::delivery::SinkNotice;
-use jetsink::message::envelope::SourceNames;
+use jetsink_delivery::SinkNotice;
+use jetsink_harness::audit::{audit, finds_and_repairs};
+use jetsink_harness::servers::{Clickhouse, Mysql, Postgres};
+use jetsink_harness::{Client, Daemon, Rig, RigPlan, Server, ServerPlan, Settings};
+use jetsink_message::envelope::SourceNames;
 use serde_json::{Value, json};
 
 use super::{Database, histories, load_settings, open};
-use crate::servers::{Clickhouse, Mysql, Postgres};
 use crate::sinks::reused_sequences::{each_new_message_arrives, set_back, snapshot};
-use crate::support::audit::{audit, finds_and_repairs};
-use crate::support::{Client, Daemon, Rig, RigPlan, Server, ServerPlan, Settings};
 
 const KEYED: &str = "key = ['id']
     columns.id = { from = 'payload.id', type = 'integer' }
@@ -103,7 +103,7 @@ async fn a_repair_mends_rows_that_were_hit(database: &Database, has_time: bool) 
     };
     publish(&rig, "new", ids).await;
     for _ in ids {
-        crate::support::audit::lose_next(&rig.client, "SRC").await;
+        jetsink_harness::audit::lose_next(&rig.client, "SRC").await;
     }
     finds_and_repairs(&settings, &[missing]).await;
     assert_eq!(database.states(table).await, ["new"; 2]);
@@ -182,7 +182,7 @@ async fn only_the_sink_that_creates_a_table_says_so(database: &Database) {
     let source = SourceNames::shared("SRC", "w");
     let name = "table fresh".to_owned();
     for expected in [vec![name], vec![]] {
-        let settings = load_settings(&sink).into_sink();
+        let settings = load_settings(&sink).sink;
         let check = settings.chosen().check_destination(&source).await;
         assert_eq!(check.to_be_created, expected);
         let notice = |name| SinkNotice::NewDestination { name };

@@ -1,11 +1,11 @@
 //! Rows without their parents are left out of a batch, and cost few other rows a second write.
 
-use jetsink::disposition::Fault;
-use jetsink::testing::builders;
-use jetsink::testing::conformance::write_now;
+use jetsink_conformance::write_now;
+use jetsink_disposition::Fault;
+use jetsink_harness::servers::{Mysql, Postgres};
+use jetsink_message::envelope::builder;
 
 use super::{Database, open};
-use crate::servers::{Mysql, Postgres};
 
 const MESSAGES: u64 = 1000;
 const BATCH: usize = 250;
@@ -27,7 +27,7 @@ async fn only_orphans_wait(database: &Database, serial: &str, text: &str, time: 
     let sink = open(&database.sink("columns.parent = 'payload.parent'")).await;
     let message = |&sequence: &u64| {
         let body = format!("{{\"parent\":{}}}", u8::from(!is_orphan(sequence)));
-        builders::envelope(sequence).payload(body).build()
+        builder::envelope(sequence).payload(body).build()
     };
     let sequences: Vec<_> = (1..=MESSAGES).collect();
     let mut waiting = Vec::new();

@@ -11,18 +11,17 @@ mod triggers;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use jetsink::config::{Environment, load};
-use jetsink::delivery::Sink;
-use jetsink::message::envelope::SourceNames;
-use rusqlite::OpenFlags;
-use serde_json::Value;
-
-use crate::servers::postgres::connect;
-use crate::servers::{Clickhouse, Mysql, Pooler, Postgres};
-use crate::support::{
+use jetsink_config::{Environment, load};
+use jetsink_delivery::Sink;
+use jetsink_harness::servers::postgres::connect;
+use jetsink_harness::servers::{Clickhouse, Mysql, Pooler, Postgres};
+use jetsink_harness::{
     Daemon, Rig, RigPlan, Settings, Tmpfs, dlq, ensure, eventually_promptly, free_port,
     holds_until, number_from_env, small,
 };
+use jetsink_message::envelope::SourceNames;
+use rusqlite::OpenFlags;
+use serde_json::Value;
 
 /// A database with the table `orders`.
 enum Database {
@@ -180,7 +179,7 @@ impl Database {
     }
 }
 
-fn load_settings(sink: &Settings) -> jetsink::config::Settings {
+fn load_settings(sink: &Settings) -> jetsink_config::Settings {
     let file = tempfile::Builder::new().suffix(".toml").tempfile().unwrap();
     let source = "nats.servers = ['127.0.0.1:1']\nconsumer = { stream = 'SRC', durable = 'w' }";
     std::fs::write(file.path(), Settings::parse(source).merge(sink).text()).unwrap();
@@ -190,7 +189,7 @@ fn load_settings(sink: &Settings) -> jetsink::config::Settings {
 /// Opens a sink for the stream `SRC`.
 async fn open(sink: &Settings) -> Arc<dyn Sink> {
     let source = SourceNames::shared("SRC", "w");
-    let settings = load_settings(sink).into_sink();
+    let settings = load_settings(sink).sink;
     settings.chosen().open(&source).await.unwrap()
 }
 
@@ -613,7 +612,7 @@ async fn sinks_can_open_a_new_sqlite_file_together() {
             tokio::task::spawn_blocking(move || {
                 let source = SourceNames::shared("SRC", "w");
                 start.wait();
-                let opened = runtime.block_on(settings.into_sink().chosen().open(&source));
+                let opened = runtime.block_on(settings.sink.chosen().open(&source));
                 opened.unwrap().take_notices().len()
             })
         });
@@ -633,7 +632,7 @@ async fn sinks_can_open_a_new_postgres_table_or_ledger_together() {
             format!("table = 'orders_{round}'"),
             format!("table = 'own'\nledger = 'applied_{round}'\ncolumns.id = 'payload.id'"),
         ] {
-            let settings = load_settings(&database.sink(&lines)).into_sink();
+            let settings = load_settings(&database.sink(&lines)).sink;
             let opening = (0..4).map(|_| settings.chosen().open(&source));
             for opened in futures_util::future::join_all(opening).await {
                 assert_eq!(opened.err().map(|error| error.to_string()), None);

@@ -1,10 +1,10 @@
 //! Fields without a column, `add_columns` and `audit --fill` (docs/guides/tables.md#when-the-messages-change).
 
+use jetsink_harness::servers::{Clickhouse, Mysql, Postgres};
+use jetsink_harness::{Daemon, Rig, RigPlan, Settings, ensure, eventually, jetsink};
 use serde_json::{Value, json};
 
 use super::Database;
-use crate::servers::{Clickhouse, Mysql, Postgres};
-use crate::support::{Daemon, Rig, RigPlan, Settings, ensure, eventually, jetsink};
 
 const ID: &str = "id = { from = 'payload.id', type = 'integer' }";
 const HOSTILE: &str = r#"a'b"c\'; -- ü"#;

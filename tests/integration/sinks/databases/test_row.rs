@@ -1,9 +1,10 @@
 //! The test row tells a healthy table from a broken one, also if the table has its own primary key.
 
-use jetsink::testing::conformance::{messages, write_now};
+use jetsink_conformance::write_now;
+use jetsink_harness::servers::{Mysql, Postgres};
+use jetsink_sinks_kit::conformance::messages;
 
 use super::{Database, open};
-use crate::servers::{Mysql, Postgres};
 
 async fn only_a_healthy_table_passes(database: &Database, text: &str, time: &str) {
     let create = |name: &str, more: &str| {

@@ -1,10 +1,9 @@
 //! The REST API of the server, as the tests use it.
 
 use bytes::Bytes;
+use jetsink_harness::servers::{SearchEngine, SearchServer};
 use reqwest::Client;
 use serde_json::{Value, json};
-
-use crate::servers::{SearchEngine, SearchServer};
 
 #[derive(Clone)]
 pub(crate) struct Api {

@@ -4,7 +4,8 @@
 
 use std::cell::Cell;
 
-use jetsink::testing::conformance::{self, Rig, blame, destinations, large_message};
+use jetsink_conformance::{self as conformance, Rig, blame, destinations};
+use jetsink_sinks_kit::conformance::large_message;
 use serde_json::Value;
 use tokio::runtime::Handle;
 use tokio::task::block_in_place;

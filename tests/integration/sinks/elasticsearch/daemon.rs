@@ -1,12 +1,12 @@
 //! The daemon with bad messages at a busy cluster, and the audit of the result.
 
+use jetsink_harness::audit::{audit, counts, finds_and_repairs};
+use jetsink_harness::{Daemon, RigPlan};
 use serde_json::{Value, json};
 
 use super::api::Api;
 use super::gateway::Gateway;
 use super::{CANARY, daemon_settings};
-use crate::support::audit::{audit, counts, finds_and_repairs};
-use crate::support::{Daemon, RigPlan};
 
 const MESSAGES: u64 = 10_000;
 

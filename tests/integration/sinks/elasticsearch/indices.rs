@@ -1,9 +1,10 @@
 //! Names of indices, indices that take no documents, and rollovers.
 
-use jetsink::delivery::SinkNotice;
-use jetsink::message::envelope::SourceNames;
-use jetsink::sinks::SinkSettings as _;
-use jetsink::testing::conformance::{message, messages, write_now};
+use jetsink_conformance::write_now;
+use jetsink_delivery::SinkNotice;
+use jetsink_message::envelope::SourceNames;
+use jetsink_sinks_contract::SinkSettings as _;
+use jetsink_sinks_kit::conformance::{message, messages};
 use serde_json::{Value, json};
 
 use super::api::Api;

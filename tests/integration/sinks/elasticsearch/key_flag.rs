@@ -1,10 +1,10 @@
 //! `--key` with `--to elasticsearch://…`.
 
+use jetsink_harness::ServerKind;
+use jetsink_harness::shell::{Shell, assert_ended};
 use serde_json::json;
 
 use super::api::Api;
-use crate::support::ServerKind;
-use crate::support::shell::{Shell, assert_ended};
 
 pub(super) async fn gives_plain_documents_and_refuses_an_index_of_records(api: &Api) {
     let shell = Shell::new(ServerKind::New).await;

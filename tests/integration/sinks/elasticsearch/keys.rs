@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use async_nats::HeaderMap;
-use jetsink::message::envelope::{Envelope, Origin};
-use jetsink::testing::conformance::{message, write_now};
+use jetsink_conformance::write_now;
+use jetsink_harness::audit::{audit, counts, finds_and_repairs};
+use jetsink_harness::{Daemon, RigPlan};
+use jetsink_message::envelope::{Envelope, Origin};
+use jetsink_sinks_kit::conformance::message;
 use serde_json::{Value, json};
 
 use super::api::Api;
 use super::{CANARY, assert_faults, daemon_settings, open, with_body};
-use crate::support::audit::{audit, counts, finds_and_repairs};
-use crate::support::{Daemon, RigPlan};
 
 /// The payload of each key, or `"deleted"`.
 async fn values(api: &Api, index: &str) -> Value {

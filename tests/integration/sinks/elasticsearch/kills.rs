@@ -1,12 +1,12 @@
 //! Kills of the daemon and of the server.
 
+use jetsink_harness::audit::{audit, counts};
+use jetsink_harness::servers::SearchServer;
+use jetsink_harness::{Daemon, RigPlan, ensure, eventually_promptly, number_from_env, small};
 use serde_json::json;
 
 use super::api::Api;
 use super::daemon_settings;
-use crate::servers::SearchServer;
-use crate::support::audit::{audit, counts};
-use crate::support::{Daemon, RigPlan, ensure, eventually_promptly, number_from_env, small};
 
 const MESSAGES_PER_KILL: u64 = 100;
 

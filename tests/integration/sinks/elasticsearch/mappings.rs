@@ -1,6 +1,7 @@
 //! Mappings: that of jetsink, and those that it did not make.
 
-use jetsink::testing::conformance::{messages, write_now};
+use jetsink_conformance::write_now;
+use jetsink_sinks_kit::conformance::messages;
 use serde_json::json;
 
 use super::api::Api;

@@ -21,18 +21,18 @@ use std::sync::Arc;
 
 use futures_util::FutureExt as _;
 use futures_util::future::{LocalBoxFuture, join_all};
-use jetsink::delivery::Sink;
-use jetsink::disposition::Fault;
-use jetsink::message::envelope::{Envelope, SourceNames};
-use jetsink::sinks::SinkSettings as _;
-use jetsink::sinks::elasticsearch::ElasticsearchSettings;
-use jetsink::testing::conformance::message;
+use jetsink_delivery::Sink;
+use jetsink_disposition::Fault;
+use jetsink_harness::servers::SearchServer;
+use jetsink_harness::{Rig, Settings};
+use jetsink_message::envelope::{Envelope, SourceNames};
+use jetsink_sinks_contract::SinkSettings as _;
+use jetsink_sinks_elasticsearch::ElasticsearchSettings;
+use jetsink_sinks_kit::conformance::message;
 use serde_json::Value;
 use tokio::time::Instant;
 
 use self::api::Api;
-use crate::servers::SearchServer;
-use crate::support::{Rig, Settings};
 
 /// A value that no log, error or dead letter's cause may show.
 const CANARY: &str = "canary-4c1f";

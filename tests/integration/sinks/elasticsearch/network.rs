@@ -4,13 +4,14 @@ use std::fs;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use jetsink::testing::conformance::{large_message, message, messages, write_now};
+use jetsink_conformance::write_now;
+use jetsink_harness::free_port;
+use jetsink_sinks_kit::conformance::{large_message, message, messages};
 use url::Url;
 
 use super::api::Api;
 use super::gateway::Gateway;
 use super::{CANARY, assert_faults, findings, open};
-use crate::support::free_port;
 
 pub(super) async fn credentials_and_tls(api: &Api) {
     let mut gateway = Gateway::start(api).await;

@@ -1,12 +1,12 @@
 //! The sink at Elasticsearch with security.
 
-use jetsink::testing::conformance::write_now;
+use jetsink_conformance::write_now;
+use jetsink_harness::servers::SearchServer;
 use regex::Regex;
 use serde_json::{Value, json};
 
 use super::api::Api;
 use super::{assert_faults, open, run_all_parts, with_body};
-use crate::servers::SearchServer;
 
 const REFERENCE: &str = include_str!("../../../../docs/reference/sinks.md");
 

@@ -1,8 +1,8 @@
 //! Documents that are only the payload, as with `--key`.
 
-use jetsink::delivery::Sink;
-use jetsink::disposition::Fault;
-use jetsink::testing::conformance::write_now;
+use jetsink_conformance::write_now;
+use jetsink_delivery::Sink;
+use jetsink_disposition::Fault;
 use serde_json::{Value, json};
 
 use super::api::Api;

@@ -1,6 +1,6 @@
 //! Mistakes in the settings, which need no server.
 
-use crate::support::{Settings, jetsink};
+use jetsink_harness::{Settings, jetsink};
 
 #[tokio::test]
 async fn mistakes_are_refused_with_their_key() {

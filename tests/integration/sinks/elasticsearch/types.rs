@@ -1,13 +1,13 @@
 //! The types of `fields` behind data streams and aliases, and the searchable payload.
 
-use jetsink::delivery::Sink;
-use jetsink::testing::conformance::write_now;
+use jetsink_conformance::write_now;
+use jetsink_delivery::Sink;
+use jetsink_harness::{Settings, jetsink};
 use serde_json::{Value, json};
 
 use super::api::Api;
 use super::gateway::Gateway;
 use super::{CANARY, assert_faults, findings, open, wide, with_body};
-use crate::support::{Settings, jetsink};
 
 const TOTAL: &str = "fields.'order.total' = { from = 'payload.total', type = 'double' }";
 

@@ -1,7 +1,7 @@
 //! Generated values for each kind of column, and what it means to read one back. This shares no code
 //! with the conversion.
 
-use jetsink::disposition::Rng;
+use jetsink_base::backoff::Rng;
 
 /// A column of the table. Each message has a value for one of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

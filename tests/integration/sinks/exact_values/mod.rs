@@ -6,13 +6,14 @@
 mod generated;
 mod limits;
 
-use jetsink::disposition::{Fault, Rng};
+use jetsink_base::backoff::Rng;
+use jetsink_disposition::Fault;
+use jetsink_harness::servers::{Clickhouse, Mysql, Postgres};
+use jetsink_harness::shell::Shell;
+use jetsink_harness::{ServerKind, number_from_env};
 
 use self::generated::{Column, Sent};
 use crate::guides::table_recipes::database::{Database, messages, write_all};
-use crate::servers::{Clickhouse, Mysql, Postgres};
-use crate::support::shell::Shell;
-use crate::support::{ServerKind, number_from_env};
 
 const VALUES_OF_COLUMN: usize = 40;
 /// How a user's statement stores the parameter `:v` in the column `v`.

@@ -2,9 +2,10 @@
 
 use std::fs;
 
+use jetsink_harness::shell::{Shell, assert_ended, durable};
+use jetsink_harness::{Daemon, Rig, RigPlan, ServerKind, Settings, ensure, eventually, small};
+
 use super::{all_end, runs, settings};
-use crate::support::shell::{Shell, assert_ended, durable};
-use crate::support::{Daemon, Rig, RigPlan, ServerKind, Settings, ensure, eventually, small};
 
 /// Settings that run this script in the folder of the rig.
 pub(in crate::sinks) fn with_script(rig: &Rig, script: &str) -> Settings {

@@ -2,8 +2,9 @@
 
 use std::fs;
 
+use jetsink_harness::{CommandOutput, Jetsink, RigPlan, Settings, small};
+
 use super::{Plugin, settings};
-use crate::support::{CommandOutput, Jetsink, RigPlan, Settings, small};
 
 /// Runs jetsink in the folder of the plug-in, with the words of `line` and then `rest`.
 async fn run_beside(plugin: &Plugin, line: &str, rest: &[String]) -> CommandOutput {

@@ -2,16 +2,17 @@
 
 use std::sync::Arc;
 
-use jetsink::delivery::BoxFuture;
-use jetsink::message::envelope::{Envelope, SourceNames};
-use jetsink::sinks::SinkSettings as _;
-use jetsink::sinks::exec::ExecSettings;
-use jetsink::testing::conformance::blame::{self, Behaviour, Misbehave};
-use jetsink::testing::conformance::{self, large_message, message};
+use jetsink_conformance as conformance;
+use jetsink_conformance::blame::{self, Behaviour, Misbehave};
+use jetsink_delivery::BoxFuture;
+use jetsink_harness::{Daemon, RigPlan};
+use jetsink_message::envelope::{Envelope, SourceNames};
+use jetsink_sinks_contract::SinkSettings as _;
+use jetsink_sinks_exec::ExecSettings;
+use jetsink_sinks_kit::conformance::{large_message, message};
 use serde_json::{Value, json};
 
 use super::{Plugin, settings};
-use crate::support::{Daemon, RigPlan};
 
 async fn rig(plugin: Arc<Plugin>, command: Vec<String>) -> conformance::Rig {
     let settings = json!({ "command": command, "start_timeout": "2m" });

@@ -2,8 +2,9 @@
 
 use std::fs;
 
+use jetsink_harness::{Daemon, Rig, RigPlan};
+
 use super::{Plugin, all_end, settings};
-use crate::support::{Daemon, Rig, RigPlan};
 
 const BODY: &str = r#"{"n":"CANARY"}"#;
 

@@ -1,7 +1,8 @@
 //! Kills and stops: no message is lost or doubled, and no plug-in outlives its daemon.
 
+use jetsink_harness::{Daemon, Rig, RigPlan, ensure, eventually_promptly, number_from_env, small};
+
 use super::{Plugin, all_end, settings};
-use crate::support::{Daemon, Rig, RigPlan, ensure, eventually_promptly, number_from_env, small};
 
 const MESSAGES_PER_KILL: usize = 200;
 

@@ -11,11 +11,10 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::sync::LazyLock;
 
+use jetsink_harness::{DEADLINE, Rig, Settings, eventually};
 use rusqlite::Connection;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
-
-use crate::support::{DEADLINE, Rig, Settings, eventually};
 
 const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/deploy/plugins/dbapi.py");
 const UNRELIABLE: &str = concat!(

@@ -5,11 +5,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use rustix::process::Signal;
-
-use crate::support::{
+use jetsink_harness::{
     Daemon, Rig, RigPlan, Trace, ensure, eventually, number_from_env, sequences, small,
 };
+use rustix::process::Signal;
 
 fn with_ending(directory: &Path, ending: &str) -> Vec<PathBuf> {
     let entries = fs::read_dir(directory)

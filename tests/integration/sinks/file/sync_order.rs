@@ -1,6 +1,6 @@
 //! The order of the system calls: jetsink writes a record, then syncs the file, then acknowledges the message.
 
-use crate::support::{Daemon, Rig, RigPlan, Trace};
+use jetsink_harness::{Daemon, Rig, RigPlan, Trace};
 
 /// The index of the first call that fits.
 fn place(calls: &[String], what: &str, fits: impl Fn(&str) -> bool) -> usize {
@@ -89,7 +89,7 @@ async fn a_failed_sync_is_never_counted_as_delivered() {
         .await;
     let expected = rig
         .client
-        .publish_many("src.a", crate::support::small(30))
+        .publish_many("src.a", jetsink_harness::small(30))
         .await;
     // The third and the fourth sync fail. The later ones succeed.
     let trace = Trace::injecting("fdatasync:error=EIO:when=3..4");
@@ -102,7 +102,7 @@ async fn a_failed_sync_is_never_counted_as_delivered() {
         trace.calls().iter().any(|call| call.contains("EIO")),
         "the injected fault has happened"
     );
-    assert_eq!(crate::support::whole_records(&rig.sink()).len(), 30);
+    assert_eq!(jetsink_harness::whole_records(&rig.sink()).len(), 30);
 }
 
 mod timing {

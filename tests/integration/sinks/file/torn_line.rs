@@ -4,7 +4,7 @@ use std::fs::{self, OpenOptions};
 use std::io::Write as _;
 use std::path::PathBuf;
 
-use crate::support::{
+use jetsink_harness::{
     Daemon, Rig, RigPlan, ServerPlan, ensure, eventually, sequences, small, whole_records,
 };
 

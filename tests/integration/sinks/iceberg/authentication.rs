@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use axum::http::StatusCode;
+use jetsink_harness::Daemon;
+use jetsink_harness::servers::{Bucket, IcebergCatalog};
 use serde_json::json;
 
 use super::gateway::{Call, Gateway};
 use super::{Expected, Pipeline, assert_each_message_once};
-use crate::servers::{Bucket, IcebergCatalog};
-use crate::support::Daemon;
 
 fn authorization(call: &Call) -> &str {
     let header = call.headers.get("authorization");

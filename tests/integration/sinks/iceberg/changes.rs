@@ -1,12 +1,12 @@
 //! Other engines change a table while the daemon writes to it.
 
+use jetsink_harness::Daemon;
+use jetsink_harness::audit::{audit, counts};
+use jetsink_harness::servers::iceberg::pyiceberg;
+use jetsink_harness::servers::{IcebergCatalog, IcebergReader};
 use serde_json::json;
 
 use super::Pipeline;
-use crate::servers::iceberg::pyiceberg;
-use crate::servers::{IcebergCatalog, IcebergReader};
-use crate::support::Daemon;
-use crate::support::audit::{audit, counts};
 
 const TABLE: &str = "shop.changing";
 

@@ -1,11 +1,11 @@
 //! Commits whose outcome the daemon does not learn.
 
 use axum::http::StatusCode;
+use jetsink_harness::servers::IcebergCatalog;
+use jetsink_harness::{Daemon, jetsink};
 
 use super::gateway::{CommitFault, Gateway};
 use super::{Expected, Pipeline};
-use crate::servers::IcebergCatalog;
-use crate::support::{Daemon, jetsink};
 
 pub(super) async fn no_outcome_of_a_commit_doubles_or_loses(catalog: &IcebergCatalog) -> Expected {
     let gateway = Gateway::start(catalog).await;

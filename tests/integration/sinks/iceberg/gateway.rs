@@ -8,12 +8,11 @@ use axum::Router;
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
+use jetsink_harness::servers::IcebergCatalog;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
-
-use crate::servers::IcebergCatalog;
 
 /// The gateway serves the catalog below this prefix, and only for this warehouse.
 const PREFIX: &str = "catalogs/arn%3Alake";

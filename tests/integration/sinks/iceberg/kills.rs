@@ -5,6 +5,8 @@ use std::path::Path;
 use std::process::Stdio;
 
 use axum::http::StatusCode;
+use jetsink_harness::servers::IcebergCatalog;
+use jetsink_harness::{DEADLINE, Daemon, eventually_promptly, tool};
 use rustix::process::Signal;
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
@@ -13,8 +15,6 @@ use tokio::time::timeout;
 
 use super::gateway::{CommitFault, Gateway};
 use super::{Expected, Pipeline};
-use crate::servers::IcebergCatalog;
-use crate::support::{DEADLINE, Daemon, eventually_promptly, tool};
 
 const MESSAGES_PER_ROUND: usize = 100;
 const FAULTS: [CommitFault; 5] = [
@@ -104,7 +104,7 @@ struct Spark {
 
 impl Spark {
     async fn start(catalog: &IcebergCatalog, table: &str) -> Self {
-        let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/support/servers");
+        let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/harness/servers");
         let mut child = Command::new(tool("spark"))
             .arg(scripts.join("iceberg_upkeep.py"))
             .arg(catalog.url())

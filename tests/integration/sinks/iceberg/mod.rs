@@ -7,11 +7,10 @@ mod gateway;
 mod kills;
 mod other_tools;
 
+use jetsink_harness::audit::audit;
+use jetsink_harness::servers::{IcebergCatalog, IcebergReader};
+use jetsink_harness::{Rig, RigPlan, Settings, small};
 use serde_json::json;
-
-use crate::servers::{IcebergCatalog, IcebergReader};
-use crate::support::audit::audit;
-use crate::support::{Rig, RigPlan, Settings, small};
 
 /// A stream, and the settings that lead it into one table.
 struct Pipeline {
@@ -60,7 +59,7 @@ impl Pipeline {
         let report = audit(&self.settings, &[]).await;
         assert_eq!(report["clean"], true, "{report}");
         assert_eq!(
-            crate::support::audit::counts(&report),
+            jetsink_harness::audit::counts(&report),
             json!({ "stored": messages })
         );
         Expected {

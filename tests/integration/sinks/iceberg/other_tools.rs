@@ -1,11 +1,11 @@
 //! Tables and catalogs that pyiceberg made and changes.
 
+use jetsink_harness::servers::IcebergCatalog;
+use jetsink_harness::servers::iceberg::pyiceberg;
+use jetsink_harness::{Daemon, RigPlan, small};
 use serde_json::{Value, json};
 
 use super::{Expected, Pipeline};
-use crate::servers::IcebergCatalog;
-use crate::servers::iceberg::pyiceberg;
-use crate::support::{Daemon, RigPlan, small};
 
 /// Arguments: the URI of a catalog, its warehouse, and the steps. Prints the rows in the end.
 const PROGRAM: &str = r#"

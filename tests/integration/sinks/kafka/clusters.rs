@@ -1,8 +1,8 @@
 //! A second pipeline for a topic of the same name in another cluster.
 
-use crate::servers::{Isolation, Kafka, KafkaClient};
-use crate::support::shell::assert_ended;
-use crate::support::{Jetsink, RigPlan};
+use jetsink_harness::servers::{Isolation, Kafka, KafkaClient};
+use jetsink_harness::shell::assert_ended;
+use jetsink_harness::{Jetsink, RigPlan};
 
 pub(super) async fn each_cluster_gets_each_message_once(first: KafkaClient) {
     let kafka = Box::pin(Kafka::start()).await;

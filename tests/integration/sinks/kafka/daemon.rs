@@ -1,12 +1,12 @@
 //! The daemon in front of the sink: bad messages, a quota, encryption, and `--to`.
 
-use rdkafka::Message as _;
+use jetsink_harness::servers::rdkafka::Message as _;
+use jetsink_harness::servers::{Isolation, KafkaClient};
+use jetsink_harness::shell::assert_ended;
+use jetsink_harness::{Daemon, Jetsink, RigPlan};
 
 use super::{Parts, in_parallel, sorted, to_topic, with_sink};
 use crate::encryption::{CANARY, Keys, assert_hidden, body};
-use crate::servers::{Isolation, KafkaClient};
-use crate::support::shell::assert_ended;
-use crate::support::{Daemon, Jetsink, RigPlan};
 
 pub(super) async fn run(client: KafkaClient, parts: &Parts) {
     let bad = |transactional| bad_messages_get_dead_letters(client, transactional);

@@ -2,16 +2,17 @@
 
 use std::time::Duration;
 
-use jetsink::delivery::SinkNotice;
-use jetsink::disposition::Fault;
-use jetsink::message::envelope::Envelope;
-use jetsink::testing::conformance::{message, messages, write_now};
+use jetsink_conformance::write_now;
+use jetsink_delivery::SinkNotice;
+use jetsink_disposition::Fault;
+use jetsink_harness::servers::{Isolation, Kafka, KafkaClient};
+use jetsink_harness::{Daemon, RigPlan, small};
+use jetsink_message::envelope::Envelope;
+use jetsink_sinks_kit::conformance::{message, messages};
 use serde_json::Value;
 use tokio::time::Instant;
 
 use super::{Parts, check, open, to_topic, with_sink};
-use crate::servers::{Isolation, Kafka, KafkaClient};
-use crate::support::{Daemon, RigPlan, small};
 
 /// Without help, librdkafka keeps the records of a deleted topic for 30 s.
 const QUICKLY: Duration = Duration::from_secs(15);

@@ -1,14 +1,15 @@
 //! Transactions: who fences whom, and what the journal remembers.
 
-use jetsink::diagnostics::Level;
-use jetsink::disposition::Fault;
-use jetsink::testing::conformance::{message, messages, write_now};
-use rdkafka::Message as _;
-use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
+use jetsink_conformance::write_now;
+use jetsink_diagnostics::Level;
+use jetsink_disposition::Fault;
+use jetsink_harness::DEADLINE;
+use jetsink_harness::servers::rdkafka::Message as _;
+use jetsink_harness::servers::rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
+use jetsink_harness::servers::{Isolation, KafkaClient};
+use jetsink_sinks_kit::conformance::{message, messages};
 
 use super::{Parts, check, open, sorted, to_topic};
-use crate::servers::{Isolation, KafkaClient};
-use crate::support::DEADLINE;
 
 const TRANSACTIONAL: &str = "transactional = true";
 

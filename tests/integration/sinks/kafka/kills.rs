@@ -1,11 +1,11 @@
 //! Two daemons, one of them with transactions, and the broker get SIGKILL in the middle of a
 //! backlog. `JETSINK_KILLS` and `JETSINK_DESTINATION_KILLS` set how often.
 
+use jetsink_harness::servers::{Isolation, Kafka};
+use jetsink_harness::{Daemon, Rig, RigPlan, Settings, eventually_promptly, number_from_env};
 use serde_json::json;
 
 use super::{sorted, to_topic, with_sink};
-use crate::servers::{Isolation, Kafka};
-use crate::support::{Daemon, Rig, RigPlan, Settings, eventually_promptly, number_from_env};
 
 /// Each is the name of a durable and of its topic.
 const MODES: [&str; 2] = ["idempotent", "transactional"];

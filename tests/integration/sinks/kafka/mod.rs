@@ -20,16 +20,17 @@ mod settings;
 use std::cell::Cell;
 use std::sync::Arc;
 
-use jetsink::config::{ConfigError, Environment, Loaded, load};
-use jetsink::delivery::Sink;
-use jetsink::message::envelope::{Envelope, SourceNames};
-use jetsink::sinks::{DestinationCheck, OpenError};
-use jetsink::testing::conformance::{self, large_message, message};
+use jetsink_config::{ConfigError, Environment, Loaded, load};
+use jetsink_conformance as conformance;
+use jetsink_delivery::Sink;
+use jetsink_harness::servers::{Isolation, Kafka, KafkaClient};
+use jetsink_harness::{Settings, eventually};
+use jetsink_message::envelope::{Envelope, SourceNames};
+use jetsink_sinks_contract::{DestinationCheck, OpenError};
+use jetsink_sinks_kit::conformance::{large_message, message};
 
 use self::parts::{Parts, in_parallel};
 use crate::commands::run::changes;
-use crate::servers::{Isolation, Kafka, KafkaClient};
-use crate::support::{Settings, eventually};
 
 pub(crate) async fn with_a_broker() {
     let mut kafka = Box::pin(Kafka::start()).await;
@@ -107,7 +108,7 @@ fn to_topic(client: KafkaClient, topic: &str, more: &str) -> String {
 }
 
 async fn try_open(lines: &str, durable: &str) -> Result<Arc<dyn Sink>, OpenError> {
-    let sink = configuration(lines).unwrap().settings.into_sink();
+    let sink = configuration(lines).unwrap().settings.sink;
     let source = SourceNames::shared("ORDERS", durable);
     sink.chosen().open(&source).await
 }
@@ -122,7 +123,7 @@ pub(super) async fn open(lines: &str, durable: &str) -> Arc<dyn Sink> {
 }
 
 async fn check(lines: &str, durable: &str) -> DestinationCheck {
-    let sink = configuration(lines).unwrap().settings.into_sink();
+    let sink = configuration(lines).unwrap().settings.sink;
     let source = SourceNames::shared("ORDERS", durable);
     sink.chosen().check_destination(&source).await
 }

@@ -7,13 +7,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use jetsink::base::clock::{Clock as _, SystemClock};
-use jetsink::testing::conformance::{messages, write_now};
+use jetsink_base::clock::{Clock as _, SystemClock};
+use jetsink_conformance::write_now;
+use jetsink_harness::servers::{Isolation, Kafka};
+use jetsink_harness::{ensure, eventually};
+use jetsink_sinks_kit::conformance::messages;
 use serde_json::json;
 
 use super::{open, sorted};
-use crate::servers::{Isolation, Kafka};
-use crate::support::{ensure, eventually};
 
 const TOKEN_LIFE_SECONDS: i64 = 4;
 

@@ -4,15 +4,15 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use jetsink::disposition::Rng;
-use rdkafka::Message as _;
+use jetsink_base::backoff::Rng;
+use jetsink_harness::servers::rdkafka::Message as _;
+use jetsink_harness::servers::{Isolation, Kafka, KafkaClient, stream_sequence_of};
+use jetsink_harness::wait::eventually_every;
+use jetsink_harness::{Daemon, Rig, RigPlan, ensure, eventually, jetsink, number_from_env};
 use serde_json::json;
 
 use super::{to_topic, with_sink};
-use crate::servers::{Isolation, Kafka, KafkaClient, stream_sequence_of};
 use crate::sinks::mirrors::{self, Mirror, State};
-use crate::support::wait::eventually_every;
-use crate::support::{Daemon, Rig, RigPlan, ensure, eventually, jetsink, number_from_env};
 
 /// Each is the name of a durable and of its topic. Only the daemon of the last is killed.
 const MODES: [&str; 3] = ["keys", "keys-transactional", "keys-strict"];

@@ -1,19 +1,20 @@
 //! What a record is made of, and topics that jetsink did not make.
 
-use jetsink::base::clock::{Clock as _, SystemClock, Timestamp};
-use jetsink::diagnostics::{Code, Level};
-use jetsink::disposition::Fault;
-use jetsink::message::envelope::Envelope;
-use jetsink::testing::conformance::{destinations, large_message, message, messages, write_now};
-use rdkafka::Message as _;
-use rdkafka::message::Headers as _;
+use jetsink_base::clock::{Clock as _, SystemClock, Timestamp};
+use jetsink_conformance::{destinations, write_now};
+use jetsink_diagnostics::{Code, Level};
+use jetsink_disposition::Fault;
+use jetsink_harness::servers::rdkafka::Message as _;
+use jetsink_harness::servers::rdkafka::message::Headers as _;
+use jetsink_harness::servers::{Isolation, KafkaClient};
+use jetsink_harness::{ensure, eventually};
+use jetsink_message::envelope::Envelope;
+use jetsink_sinks_kit::conformance::{large_message, message, messages};
 use serde_json::json;
 
 use super::{Parts, check, open, sorted, to_topic};
 use crate::commands::run::changes::buckets::shell_with_bucket;
 use crate::commands::run::changes::support::refused;
-use crate::servers::{Isolation, KafkaClient};
-use crate::support::{ensure, eventually};
 
 pub(super) async fn run(client: KafkaClient, parts: &Parts) {
     parts

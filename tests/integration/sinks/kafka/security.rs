@@ -1,9 +1,10 @@
 //! TLS and SASL.
 
-use jetsink::testing::conformance::{messages, write_now};
+use jetsink_conformance::write_now;
+use jetsink_harness::servers::{Isolation, Kafka, PLAIN_PASSWORD};
+use jetsink_sinks_kit::conformance::messages;
 
 use super::{check, open, try_open};
-use crate::servers::{Isolation, Kafka, PLAIN_PASSWORD};
 
 pub(super) async fn run(kafka: &Kafka) {
     let client = kafka.plain;

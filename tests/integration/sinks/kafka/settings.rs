@@ -73,7 +73,11 @@ fn properties_are_shown_without_their_values() {
                       'client.rack' = 'CANARY'\nacks = 'all'\n\
                       'ssl.key.pem' = \"-----BEGIN PRIVATE KEY-----\\nCANARY\"";
     let loaded = configuration(&format!("{MINIMAL}{properties}")).unwrap();
-    let shown = format!("{loaded:?} {} {}", loaded.to_toml(), loaded.to_json());
+    let shown = format!(
+        "{loaded:?} {} {}",
+        loaded.effective.to_toml(),
+        loaded.effective.to_json()
+    );
     assert!(!shown.contains("CANARY"), "{shown}");
     assert!(shown.contains(r#""linger.ms" = "[redacted]""#), "{shown}");
 }

@@ -1,11 +1,11 @@
 //! In an application's table, jetsink guesses neither what an absent field means, nor a column.
 
+use jetsink_harness::ServerKind;
+use jetsink_harness::servers::{Mysql, Postgres};
+use jetsink_harness::shell::{Shell, assert_ended};
 use serde_json::{Value, json};
 
 use super::{Database, apply};
-use crate::servers::{Mysql, Postgres};
-use crate::support::ServerKind;
-use crate::support::shell::{Shell, assert_ended};
 
 async fn only_an_absent_field_that_changes_its_row_is_refused(database: &Database) {
     let document = database.pick([

@@ -2,10 +2,10 @@
 
 use std::sync::{Arc, Mutex};
 
+use jetsink_harness::servers::postgres::connect;
 use mysql_async::prelude::Queryable as _;
 
 use super::Database;
-use crate::servers::postgres::connect;
 
 pub(super) enum Application {
     Postgres(tokio_postgres::Client),

@@ -7,7 +7,9 @@ use std::mem::take;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use jetsink::disposition::Rng;
+use jetsink_base::backoff::Rng;
+use jetsink_harness::servers::{Mysql, Postgres};
+use jetsink_harness::{Daemon, RigPlan, ensure, eventually_promptly, number_from_env, pace};
 use parking_lot::Mutex;
 use serde_json::json;
 use tokio::time::Instant;
@@ -15,8 +17,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::Database;
 use super::application::Application;
-use crate::servers::{Mysql, Postgres};
-use crate::support::{Daemon, RigPlan, ensure, eventually_promptly, number_from_env, pace};
 
 const ROWS: u64 = 1000;
 const SESSIONS: u64 = 4;

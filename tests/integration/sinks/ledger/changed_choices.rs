@@ -1,11 +1,11 @@
 //! A user changes `--existing-row`, `--null-clears` or `merge_key`, and follows the printed advice.
 
+use jetsink_harness::ServerKind;
+use jetsink_harness::audit::lose_next;
+use jetsink_harness::shell::{Shell, assert_ended};
 use serde_json::json;
 
 use super::Database;
-use crate::support::ServerKind;
-use crate::support::audit::lose_next;
-use crate::support::shell::{Shell, assert_ended};
 
 struct Shop {
     database: Database,

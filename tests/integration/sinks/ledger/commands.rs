@@ -1,10 +1,10 @@
 //! Daemons and commands with a ledger.
 
+use jetsink_harness::audit::{audit, store};
+use jetsink_harness::{Daemon, Rig, Settings, ensure, eventually, jetsink};
 use serde_json::json;
 
 use super::Database;
-use crate::support::audit::{audit, store};
-use crate::support::{Daemon, Rig, Settings, ensure, eventually, jetsink};
 
 /// A pipeline that appends each payload to a new table. A unique index refuses the payload 0 until
 /// the table's first row is deleted.

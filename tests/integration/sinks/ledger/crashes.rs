@@ -1,12 +1,12 @@
 //! A counter and orders stay exact through kills, a crash of the database, a reset and redrives.
 //! `JETSINK_LEDGER_MESSAGES` and `JETSINK_KILLS` set the size.
 
+use jetsink_harness::audit::audit;
+use jetsink_harness::servers::{Mysql, Postgres};
+use jetsink_harness::{Daemon, RigPlan, ensure, eventually_promptly, jetsink, number_from_env};
 use serde_json::{Value, json};
 
 use super::Database;
-use crate::servers::{Mysql, Postgres};
-use crate::support::audit::audit;
-use crate::support::{Daemon, RigPlan, ensure, eventually_promptly, jetsink, number_from_env};
 
 /// No unique index would stop a second effect.
 const RECIPE: &str = r#"

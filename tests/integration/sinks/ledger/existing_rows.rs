@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use jetsink::disposition::Rng;
+use jetsink_base::backoff::Rng;
+use jetsink_harness::servers::{Mysql, Postgres};
+use jetsink_harness::shell::{Shell, assert_ended};
+use jetsink_harness::{ServerKind, ensure, eventually_promptly};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::Database;
-use crate::servers::{Mysql, Postgres};
-use crate::support::shell::{Shell, assert_ended};
-use crate::support::{ServerKind, ensure, eventually_promptly};
 
 const CHOICES: [&str; 4] = ["replace", "merge", "keep", "update"];
 const ROUNDS: u64 = 3;

@@ -1,6 +1,6 @@
 //! Odd values, mistakes and failures that all databases have.
 
-use jetsink::disposition::Fault;
+use jetsink_disposition::Fault;
 use serde_json::json;
 
 use super::{Database, apply, messages, write_all};

@@ -1,6 +1,6 @@
 //! The ledger is a stored format.
 
-use jetsink::testing::conformance::message;
+use jetsink_sinks_kit::conformance::message;
 use serde_json::json;
 
 use super::{Database, apply};

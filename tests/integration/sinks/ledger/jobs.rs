@@ -1,12 +1,12 @@
 //! The five jobs of docs/guides/own-tables.md.
 
-use jetsink::message::envelope::{Envelope, Origin};
-use jetsink::testing::conformance::message;
+use jetsink_harness::Rig;
+use jetsink_harness::audit::store;
+use jetsink_message::envelope::{Envelope, Origin};
+use jetsink_sinks_kit::conformance::message;
 use serde_json::json;
 
 use super::{Database, apply, messages, write};
-use crate::support::Rig;
-use crate::support::audit::store;
 
 /// A redriven copy of a message, with a message id of its own or of jetsink.
 fn copy(sequence: u64, original: &Envelope, id: &'static str) -> Envelope {

@@ -3,14 +3,14 @@
 
 use std::collections::BTreeMap;
 
-use jetsink::disposition::Rng;
+use jetsink_base::backoff::Rng;
+use jetsink_harness::servers::{Mysql, Postgres};
+use jetsink_harness::shell::Shell;
+use jetsink_harness::{CommandOutput, ServerKind, ensure, eventually_promptly, number_from_env};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::Database;
-use crate::servers::{Mysql, Postgres};
-use crate::support::shell::Shell;
-use crate::support::{CommandOutput, ServerKind, ensure, eventually_promptly, number_from_env};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Job {

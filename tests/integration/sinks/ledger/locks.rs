@@ -1,11 +1,11 @@
 //! Single races between a mirror and the application.
 
-use jetsink::disposition::Fault;
+use jetsink_disposition::Fault;
+use jetsink_harness::servers::{Mysql, Postgres};
+use jetsink_harness::{ensure, eventually, eventually_promptly};
 
 use super::application::Application;
 use super::{Database, messages, write, write_all};
-use crate::servers::{Mysql, Postgres};
-use crate::support::{ensure, eventually, eventually_promptly};
 
 fn mirror(table: &str) -> String {
     format!(

@@ -1,11 +1,11 @@
 //! A database that goes back in time.
 
-use jetsink::delivery::SinkNotice;
-use jetsink::disposition::Fault;
+use jetsink_delivery::SinkNotice;
+use jetsink_disposition::Fault;
+use jetsink_harness::audit::lose_next;
+use jetsink_harness::{Rig, jetsink};
 
 use super::{Database, messages, write, write_all};
-use crate::support::audit::lose_next;
-use crate::support::{Rig, jetsink};
 
 fn recipe(table: &str, key: &str) -> String {
     format!(

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use jetsink_harness::{Rig, jetsink};
 use tokio::time::Instant;
 
 use super::Database;
-use crate::support::{Rig, jetsink};
 
 /// Runs a backfill whose second row has no parent, and returns its log.
 async fn backfill(constraint: &str, setting: &str, time: &str) -> String {

@@ -21,13 +21,13 @@ mod rules;
 mod servers;
 mod statement_types;
 
-use jetsink::delivery::Sink;
+use jetsink_delivery::Sink;
+use jetsink_harness::servers::{Mysql, Postgres};
+use jetsink_harness::{Rig, Settings};
 use serde_json::Value;
 
 use crate::guides::blocks;
 use crate::guides::table_recipes::database::{Database, messages, write, write_all};
-use crate::servers::{Mysql, Postgres};
-use crate::support::{Rig, Settings};
 
 const PAGE: &str = include_str!("../../../../docs/guides/own-tables.md");
 

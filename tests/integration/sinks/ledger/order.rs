@@ -1,7 +1,8 @@
 //! The user's statements keep the order of each subject.
 
+use jetsink_harness::servers::Postgres;
+
 use super::Database;
-use crate::servers::Postgres;
 use crate::sinks::mirrors::{self, Mirror, State};
 
 /// A sequence survives the rollback, so `attempts` lets every eleventh statement fail.

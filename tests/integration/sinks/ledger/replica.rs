@@ -1,12 +1,12 @@
 //! The setting `replica`. `guides::replica` compares whole copies with their sources.
 
-use jetsink::disposition::Fault;
+use jetsink_disposition::Fault;
+use jetsink_harness::audit::store;
+use jetsink_harness::servers::postgres::connect;
+use jetsink_harness::servers::{Pooler, Postgres};
+use jetsink_harness::{Daemon, Rig, ensure, eventually, jetsink};
 
 use super::{Database, messages, write, write_all};
-use crate::servers::postgres::connect;
-use crate::servers::{Pooler, Postgres};
-use crate::support::audit::store;
-use crate::support::{Daemon, Rig, ensure, eventually, jetsink};
 
 const LOGGING_TRIGGER: &str = "CREATE FUNCTION log_copy() RETURNS trigger LANGUAGE plpgsql
         AS 'BEGIN INSERT INTO fired VALUES (NEW.id); RETURN NEW; END';

@@ -1,12 +1,12 @@
 //! "Replacing a lost stream" of docs/guides/restore.md, for tables with `key`.
 
-use jetsink::base::clock::Timestamp;
+use jetsink_base::clock::Timestamp;
+use jetsink_harness::audit::{audit, counts, finds_and_repairs, lose_next};
+use jetsink_harness::servers::{Clickhouse, Mysql, Postgres};
+use jetsink_harness::{Jetsink, Rig, RigPlan, Settings, jetsink};
 use serde_json::{Value, json};
 
 use super::Database;
-use crate::servers::{Clickhouse, Mysql, Postgres};
-use crate::support::audit::{audit, counts, finds_and_repairs, lose_next};
-use crate::support::{Jetsink, Rig, RigPlan, Settings, jetsink};
 
 const TABLE: &str = "[sink.postgres]\ntable = 'prices'\nkey = ['id']\n\
     columns.id = { from = 'payload.id', type = 'integer' }\n\

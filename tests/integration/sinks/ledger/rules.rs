@@ -1,12 +1,12 @@
 //! The application's types, constraints, triggers and policies.
 
-use jetsink::diagnostics::Level;
-use jetsink::disposition::Fault;
+use jetsink_diagnostics::Level;
+use jetsink_disposition::Fault;
+use jetsink_harness::audit::store;
+use jetsink_harness::servers::Postgres;
+use jetsink_harness::{Rig, jetsink};
 
 use super::{Database, messages, write, write_all};
-use crate::servers::Postgres;
-use crate::support::audit::store;
-use crate::support::{Rig, jetsink};
 
 const DELETING: &str = "[sink.postgres]\nledger = 'owner_ledger'\ntable = 'owners'\nkey = ['id']\n\
     columns = { id = 'payload[0]', name = 'payload[1]' }\ndelete_when = 'payload[1] == \"\"'";

@@ -1,13 +1,13 @@
 //! What only one of the databases has.
 
-use jetsink::disposition::Fault;
+use jetsink_disposition::Fault;
+use jetsink_harness::audit::store;
+use jetsink_harness::servers::postgres::connect;
+use jetsink_harness::servers::{Mysql, Pooler, Postgres};
+use jetsink_harness::{Proxy, Rig, jetsink};
 use serde_json::json;
 
 use super::{Database, apply, messages, write_all};
-use crate::servers::postgres::connect;
-use crate::servers::{Mysql, Pooler, Postgres};
-use crate::support::audit::store;
-use crate::support::{Proxy, Rig, jetsink};
 
 #[tokio::test]
 async fn postgres_needs_only_the_named_privileges_behind_a_pooler_that_loses_commits() {

@@ -1,11 +1,11 @@
 //! The declared types of parameters in PostgreSQL, for the statements of `statement_types.txt`.
 
-use jetsink::diagnostics::{Code, Level};
-use jetsink::disposition::Fault;
+use jetsink_diagnostics::{Code, Level};
+use jetsink_disposition::Fault;
+use jetsink_harness::servers::Postgres;
+use jetsink_harness::{Rig, jetsink};
 
 use super::{Database, messages, write_all};
-use crate::servers::Postgres;
-use crate::support::{Rig, jetsink};
 
 const TABLE: &str = "t (id integer UNIQUE, i integer, s smallint, l bigint, n numeric(12,2), x text, j jsonb, u uuid)";
 const ROW: &str = "INSERT INTO t VALUES (1, 10, 10, 10, 10, '4711')";

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use jetsink::delivery::BoxFuture;
-use jetsink::disposition::Rng;
-use jetsink::testing::conformance::blame::{self, Behaviour, Misbehave};
-use jetsink::testing::conformance::{Rig, message};
+use jetsink_base::backoff::Rng;
+use jetsink_conformance::Rig;
+use jetsink_conformance::blame::{self, Behaviour, Misbehave};
+use jetsink_delivery::BoxFuture;
+use jetsink_sinks_kit::conformance::message;
 
 use super::open;
 use super::scripted_broker::{Reply, ScriptedBroker};
@@ -57,7 +58,7 @@ async fn a_topic_that_fails_stops_no_other() {
     let broker = ScriptedBroker::start(reply).await;
     let sink = open(broker.port(), "").await;
     let repair = async || broker.behave(Behaviour::Works).await;
-    let expected = jetsink::testing::conformance::destinations::run(sink, repair).await;
+    let expected = jetsink_conformance::destinations::run(sink, repair).await;
     let mut stored = broker.script().seen.stored.clone();
     stored.sort_unstable();
     assert_eq!(stored, expected);

@@ -1,12 +1,12 @@
 //! MQTT through the gateway of the source's own server: copies of its messages, and a sink that
 //! publishes back into its stream.
 
+use jetsink_harness::servers::Mosquitto;
+use jetsink_harness::shell::{Shell, assert_ended};
+use jetsink_harness::{MqttClient, MqttPublish, ServerKind, free_port};
 use serde_json::json;
 
 use crate::commands::run::changes::support::word_after;
-use crate::servers::Mosquitto;
-use crate::support::shell::{Shell, assert_ended};
-use crate::support::{MqttClient, MqttPublish, ServerKind, free_port};
 
 const LOOP: &str = "lead back into stream ORDERS";
 
@@ -101,7 +101,7 @@ async fn a_letter_stays_if_the_pipeline_would_skip_its_copy() {
         .run("jetsink dlq redrive --yes --through-pipeline")
         .await
         .assert_success();
-    assert_eq!(crate::support::sequences(&shell.path("out")), [1, 2, 3]);
+    assert_eq!(jetsink_harness::sequences(&shell.path("out")), [1, 2, 3]);
 }
 
 #[tokio::test]

@@ -2,13 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use jetsink::disposition::{Fault, Rng};
-use jetsink::message::envelope::Envelope;
-use jetsink::testing::conformance::{message, messages, write_now};
+use jetsink_base::backoff::Rng;
+use jetsink_conformance::write_now;
+use jetsink_disposition::Fault;
+use jetsink_harness::{Daemon, RigPlan, Server, ServerPlan, Subscriber, ensure, eventually};
+use jetsink_message::envelope::Envelope;
+use jetsink_sinks_kit::conformance::{message, messages};
 
 use super::scripted_broker::{Reply, ScriptedBroker};
 use super::{open, to_topic, write_all};
-use crate::support::{Daemon, RigPlan, Server, ServerPlan, Subscriber, ensure, eventually};
 
 fn hang_up_at(bad: &'static [u64]) -> impl FnMut(u64) -> Reply {
     |number| {

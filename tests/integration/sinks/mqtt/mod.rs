@@ -11,21 +11,22 @@ mod transports;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use jetsink::delivery::Sink;
-use jetsink::disposition::Fault;
-use jetsink::message::envelope::{Envelope, SourceNames};
-use jetsink::sinks::SinkSettings;
-use jetsink::sinks::mqtt::MqttSettings;
-use jetsink::testing::conformance::{self, large_message, message, messages, write_now};
+use jetsink_conformance::{self as conformance, write_now};
+use jetsink_delivery::Sink;
+use jetsink_disposition::Fault;
+use jetsink_harness::servers::Mosquitto;
+use jetsink_harness::{
+    DEADLINE, Daemon, Proxy, Rig, RigPlan, Server, ServerPlan, Settings, Subscriber, ensure,
+    eventually, eventually_promptly, jetsink, number_from_env, small,
+};
+use jetsink_message::envelope::{Envelope, SourceNames};
+use jetsink_sinks_contract::SinkSettings;
+use jetsink_sinks_kit::conformance::{large_message, message, messages};
+use jetsink_sinks_mqtt::MqttSettings;
 use serde_json::json;
 use tokio::time::Instant;
 
 use crate::commands::run::changes::support::token;
-use crate::servers::Mosquitto;
-use crate::support::{
-    DEADLINE, Daemon, Proxy, Rig, RigPlan, Server, ServerPlan, Settings, Subscriber, ensure,
-    eventually, eventually_promptly, jetsink, number_from_env, small,
-};
 
 const OPEN: &str = "allow_anonymous true";
 

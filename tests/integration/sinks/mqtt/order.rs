@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use jetsink_harness::Settings;
+
 use super::scripted_broker::{Reply, ScriptedBroker};
 use crate::sinks::mirrors::{self, Failures, Mirror, State};
-use crate::support::Settings;
 
 /// "Unspecified error".
 const FAILURE: Reply = Reply::Ack(0x80);

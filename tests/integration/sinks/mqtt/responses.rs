@@ -1,15 +1,16 @@
 //! What the sink makes of reason codes and properties.
 
-use jetsink::diagnostics::Level;
-use jetsink::disposition::Fault;
-use jetsink::message::envelope::SourceNames;
-use jetsink::sinks::SinkSettings as _;
-use jetsink::testing::conformance::{message, messages, write_now};
+use jetsink_conformance::write_now;
+use jetsink_diagnostics::Level;
+use jetsink_disposition::Fault;
+use jetsink_harness::servers::Mosquitto;
+use jetsink_harness::{Daemon, Rig, ensure, eventually, small};
+use jetsink_message::envelope::SourceNames;
+use jetsink_sinks_contract::SinkSettings as _;
+use jetsink_sinks_kit::conformance::{message, messages};
 
 use super::scripted_broker::{EXPLANATION, OTHER_SERVER, Reply, ScriptedBroker};
 use super::{daemon_settings, open, settings, write_all};
-use crate::servers::Mosquitto;
-use crate::support::{Daemon, Rig, ensure, eventually, small};
 
 /// The level and the text of each finding of `check --connect`.
 async fn findings(port: u16, lines: &str) -> Vec<(Level, String)> {

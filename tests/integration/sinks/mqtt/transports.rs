@@ -2,11 +2,14 @@
 
 use std::sync::Arc;
 
-use jetsink::delivery::Sink;
-use jetsink::message::envelope::SourceNames;
-use jetsink::sinks::mqtt::MqttSettings;
-use jetsink::sinks::{OpenError, SinkSettings as _};
-use jetsink::testing::conformance::{large_message, messages, write_now};
+use jetsink_conformance::write_now;
+use jetsink_delivery::Sink;
+use jetsink_harness::servers::Mosquitto;
+use jetsink_harness::{Server, ServerPlan, Subscriber, free_port};
+use jetsink_message::envelope::SourceNames;
+use jetsink_sinks_contract::{OpenError, SinkSettings as _};
+use jetsink_sinks_kit::conformance::{large_message, messages};
+use jetsink_sinks_mqtt::MqttSettings;
 use rcgen::{CertifiedKey, KeyPair};
 use rustls::ServerConfig;
 use rustls::crypto::aws_lc_rs;
@@ -14,9 +17,6 @@ use rustls::pki_types::PrivatePkcs8KeyDer;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::task::AbortOnDropHandle;
-
-use crate::servers::Mosquitto;
-use crate::support::{Server, ServerPlan, Subscriber, free_port};
 
 async fn open(lines: &str) -> Result<Arc<dyn Sink>, OpenError> {
     let settings: MqttSettings =

@@ -3,12 +3,13 @@
 use std::fs;
 use std::path::Path;
 
-use jetsink::testing::conformance::{messages, write_now};
+use jetsink_conformance::write_now;
+use jetsink_harness::servers::Mysql;
+use jetsink_harness::{Daemon, Rig};
+use jetsink_sinks_kit::conformance::messages;
 
 use super::{open, stored};
-use crate::servers::Mysql;
 use crate::sinks::postgres::tls::certificate;
-use crate::support::{Daemon, Rig};
 
 async fn assert_refused(url: &str, lines: &str, words: &str) {
     let why = open(url, &format!("table = 'orders'\n{lines}"))

@@ -7,15 +7,16 @@ mod outages;
 use std::cell::Cell;
 use std::sync::Arc;
 
-use jetsink::delivery::Sink;
-use jetsink::message::envelope::{Envelope, SourceNames};
-use jetsink::sinks::mysql::MysqlSettings;
-use jetsink::sinks::{OpenError, SinkSettings as _};
-use jetsink::testing::conformance::{self, Rig, large_message, message};
+use jetsink_conformance::{self as conformance, Rig};
+use jetsink_delivery::Sink;
+use jetsink_harness::servers::Mysql;
+use jetsink_message::envelope::{Envelope, SourceNames};
+use jetsink_sinks_contract::{OpenError, SinkSettings as _};
+use jetsink_sinks_kit::conformance::{large_message, message};
+use jetsink_sinks_mysql::MysqlSettings;
+use jetsink_sinks_table::Sql;
 
-use crate::servers::Mysql;
-
-pub(crate) fn settings(url: &str, lines: &str) -> MysqlSettings {
+pub(crate) fn settings(url: &str, lines: &str) -> Sql<MysqlSettings> {
     toml::from_str(&format!("url = {url:?}\n{lines}")).unwrap()
 }
 

@@ -1,10 +1,10 @@
 //! A configuration and a table of nats-sinks, taken over as docs/guides/migrating.md says.
 
+use jetsink_harness::servers::Mysql;
+use jetsink_harness::{Daemon, Rig, Settings};
 use serde_json::json;
 
 use crate::commands::config_import::import;
-use crate::servers::Mysql;
-use crate::support::{Daemon, Rig, Settings};
 
 const GUIDE: &str = include_str!("../../../../docs/guides/migrating.md");
 /// The columns and the key that nats-sinks 0.4.3 creates.

@@ -1,12 +1,13 @@
 //! A server that is busy, read-only or changed blames no message.
 
-use jetsink::disposition::Fault;
-use jetsink::testing::conformance::{messages, write_now};
+use jetsink_conformance::write_now;
+use jetsink_disposition::Fault;
+use jetsink_harness::servers::Mysql;
+use jetsink_harness::{Daemon, RigPlan, small};
+use jetsink_sinks_kit::conformance::messages;
 use mysql_async::prelude::Queryable as _;
 
 use super::{open, stored};
-use crate::servers::Mysql;
-use crate::support::{Daemon, RigPlan, small};
 
 #[tokio::test]
 async fn locks_and_outages_make_no_dead_letters_and_end_by_themselves() {

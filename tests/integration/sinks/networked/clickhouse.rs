@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use jetsink::delivery::Sink;
+use jetsink_delivery::Sink;
+use jetsink_harness::Proxy;
+use jetsink_harness::servers::Clickhouse;
 
 use super::{Destination, run};
-use crate::servers::Clickhouse;
 use crate::sinks::clickhouse::{open, stored};
-use crate::support::Proxy;
 
 struct Networked {
     server: Clickhouse,

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use jetsink::delivery::Sink;
+use jetsink_delivery::Sink;
+use jetsink_harness::Proxy;
+use jetsink_harness::servers::SearchServer;
 
 use super::{Destination, run};
-use crate::servers::SearchServer;
 use crate::sinks::elasticsearch::api::Api;
 use crate::sinks::elasticsearch::gateway::Gateway;
 use crate::sinks::elasticsearch::open;
-use crate::support::Proxy;
 
 struct Networked<'a> {
     server: &'a mut SearchServer,

@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
-use jetsink::delivery::Sink;
+use jetsink_delivery::Sink;
+use jetsink_harness::{Endpoint, Proxy};
 
 use super::{Destination, run};
 use crate::sinks::http::{numbers, open};
-use crate::support::{Endpoint, Proxy};
 
 struct Networked {
     endpoint: Endpoint,

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use jetsink::delivery::Sink;
-use rdkafka::ClientConfig;
-use rdkafka::producer::{BaseProducer, Producer as _};
+use jetsink_delivery::Sink;
+use jetsink_harness::servers::rdkafka::ClientConfig;
+use jetsink_harness::servers::rdkafka::producer::{BaseProducer, Producer as _};
+use jetsink_harness::servers::{Isolation, Kafka};
+use jetsink_harness::{DEADLINE, Proxy};
 
 use super::{COUNT, Destination};
-use crate::servers::{Isolation, Kafka};
 use crate::sinks::kafka::open;
-use crate::support::{DEADLINE, Proxy};
 
 struct OnKafka<'a> {
     kafka: &'a mut Kafka,

@@ -14,12 +14,12 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use jetsink::delivery::{Guarantee, Sink};
-use jetsink::disposition::Fault;
-use jetsink::testing::conformance::{messages, write_now};
+use jetsink_conformance::write_now;
+use jetsink_delivery::{Guarantee, Sink};
+use jetsink_disposition::Fault;
+use jetsink_harness::{Proxy, ensure, eventually, eventually_promptly};
+use jetsink_sinks_kit::conformance::messages;
 use tokio::time::{Instant, timeout};
-
-use crate::support::{Proxy, ensure, eventually, eventually_promptly};
 
 /// Messages of each part.
 const COUNT: u64 = 200;

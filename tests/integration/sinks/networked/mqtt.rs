@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use async_nats::ConnectOptions;
-use jetsink::delivery::Sink;
+use jetsink_delivery::Sink;
+use jetsink_harness::servers::Mosquitto;
+use jetsink_harness::{Client, Proxy, Server, ServerPlan, Subscriber};
 use serde_json::json;
 
 use super::Destination;
-use crate::servers::Mosquitto;
 use crate::sinks::mqtt::open;
-use crate::support::{Client, Proxy, Server, ServerPlan, Subscriber};
 
 struct OnMosquitto {
     broker: Mosquitto,

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use jetsink::delivery::Sink;
+use jetsink_delivery::Sink;
+use jetsink_harness::Proxy;
+use jetsink_harness::servers::Mysql;
 
 use super::{Destination, run};
-use crate::servers::Mysql;
 use crate::sinks::mysql::{open, stored};
-use crate::support::Proxy;
 
 struct Networked {
     server: Mysql,

@@ -4,18 +4,19 @@ use std::sync::Arc;
 
 use async_nats::ConnectOptions;
 use futures_util::StreamExt as _;
-use jetsink::config::{Environment, load};
-use jetsink::delivery::Sink;
-use jetsink::disposition::Fault;
-use jetsink::message::envelope::{Envelope, SourceNames};
-use jetsink::testing::conformance::{self, Rig, large_message, message, messages, write_now};
-use serde_json::json;
-
-use super::{Destination, run};
-use crate::support::{
+use jetsink_config::{Environment, load};
+use jetsink_conformance::{self as conformance, Rig, write_now};
+use jetsink_delivery::Sink;
+use jetsink_disposition::Fault;
+use jetsink_harness::{
     Client, Daemon, Proxy, RigPlan, Server, ServerPlan, ensure, eventually, eventually_promptly,
     number_from_env,
 };
+use jetsink_message::envelope::{Envelope, SourceNames};
+use jetsink_sinks_kit::conformance::{large_message, message, messages};
+use serde_json::json;
+
+use super::{Destination, run};
 
 /// A server with the stream `COPIES`, which captures `copy.orders.>`. The sink authenticates as `sink`.
 struct Target {
@@ -69,7 +70,7 @@ impl Target {
         let loaded = load(&path, &Environment::default()).unwrap();
         loaded
             .settings
-            .into_sink()
+            .sink
             .chosen()
             .open(&SourceNames::shared("ORDERS", "sink"))
             .await
@@ -78,7 +79,7 @@ impl Target {
 
     async fn stored(&self) -> Vec<u64> {
         let stored = self.client.messages("COPIES").await;
-        let sequence = |own: &crate::support::Stored| {
+        let sequence = |own: &jetsink_harness::Stored| {
             own.header("Nats-Msg-Id")?.split('.').nth(4)?.parse().ok()
         };
         stored.iter().map(|own| sequence(own).unwrap()).collect()

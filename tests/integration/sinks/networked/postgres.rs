@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use jetsink::delivery::Sink;
+use jetsink_delivery::Sink;
+use jetsink_harness::Proxy;
+use jetsink_harness::servers::Postgres;
 
 use super::{Destination, run};
-use crate::servers::Postgres;
 use crate::sinks::postgres::{open, stored};
-use crate::support::Proxy;
 
 struct Networked {
     server: Postgres,

@@ -4,9 +4,8 @@ mod timing {
     use std::time::Duration;
 
     use futures_util::future::join_all;
+    use jetsink_harness::{Daemon, Jetsink, RigPlan, Settings, ensure, eventually, within};
     use tokio::net::TcpListener;
-
-    use crate::support::{Daemon, Jetsink, RigPlan, Settings, ensure, eventually, within};
 
     const SECRET: [(&str, &str); 1] = [("BUCKET_KEY", "made-up")];
     const SINKS: [(&str, &str); 10] = [

@@ -1,11 +1,11 @@
 //! The searches of a whole archive. S3 servers differ in what they list after an offset.
 
-use jetsink::message::envelope::SourceNames;
-use jetsink::sinks::SinkSettings as _;
-use jetsink::sinks::object_store::ObjectStoreSettings;
-use jetsink::testing::conformance::{EPOCH, message, messages, write_now};
-
-use crate::servers::Bucket;
+use jetsink_conformance::write_now;
+use jetsink_harness::servers::Bucket;
+use jetsink_message::envelope::SourceNames;
+use jetsink_sinks_contract::SinkSettings as _;
+use jetsink_sinks_kit::conformance::{EPOCH, message, messages};
+use jetsink_sinks_object_store::ObjectStoreSettings;
 
 fn settings(bucket: &Bucket, prefix: &str, partition: &str) -> ObjectStoreSettings {
     let endpoint = bucket.endpoint();

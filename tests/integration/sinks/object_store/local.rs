@@ -5,15 +5,14 @@ use std::fs;
 use std::path::Path;
 use std::process::Stdio;
 
-use rustix::process::Signal;
-use serde_json::json;
-use tokio::io::{AsyncBufReadExt as _, BufReader};
-
-use crate::support::shell::{Shell, assert_ended};
-use crate::support::{
+use jetsink_harness::shell::{Shell, assert_ended};
+use jetsink_harness::{
     Daemon, Jetsink, Rig, RigPlan, ServerKind, Settings, Tmpfs, Trace, clean_command, ensure,
     eventually_promptly, number_from_env, output_of, small, tool,
 };
+use rustix::process::Signal;
+use serde_json::json;
+use tokio::io::{AsyncBufReadExt as _, BufReader};
 
 const READERS: &str = include_str!("read_directory.py");
 const SYNCS_AND_ACKS: &str = "write,writev,sendto,sendmsg,fsync,fdatasync,/^renameat";

@@ -10,16 +10,15 @@ pub(crate) mod upgrade;
 use std::fs;
 use std::time::Duration;
 
-use rustix::process::Signal;
-use serde_json::json;
-
-use crate::servers::Bucket;
-use crate::support::audit::files_below;
-use crate::support::shell::{Shell, assert_ended};
-use crate::support::{
+use jetsink_harness::audit::files_below;
+use jetsink_harness::servers::Bucket;
+use jetsink_harness::shell::{Shell, assert_ended};
+use jetsink_harness::{
     Daemon, Rig, RigPlan, ServerKind, Settings, ensure, eventually, eventually_promptly, free_port,
     number_from_env, small, tool,
 };
+use rustix::process::Signal;
+use serde_json::json;
 
 /// The request and its response are late by this time, so an upload takes longer than the ack wait of two seconds.
 const LATE: Duration = Duration::from_millis(1200);

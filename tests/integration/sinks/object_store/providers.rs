@@ -6,17 +6,17 @@ use std::env;
 use std::process::Stdio;
 
 use futures_util::TryStreamExt as _;
-use jetsink::message::envelope::{Envelope, SourceNames};
-use jetsink::sinks::SinkSettings as _;
-use jetsink::sinks::object_store::ObjectStoreSettings;
-use jetsink::testing::conformance::{self, EPOCH, Rig, large_message, message};
+use jetsink_conformance::{self as conformance, Rig};
+use jetsink_harness::{DEADLINE, clean_command, eventually, free_port, request};
+use jetsink_message::envelope::{Envelope, SourceNames};
+use jetsink_sinks_contract::SinkSettings as _;
+use jetsink_sinks_kit::conformance::{EPOCH, large_message, message};
+use jetsink_sinks_object_store::ObjectStoreSettings;
 use object_store::{ObjectStore as _, ObjectStoreExt as _, parse_url_opts};
 use serde_json::{Deserializer, Value};
 use tokio::process::Command;
 use tokio::runtime::Handle;
 use tokio::task::block_in_place;
-
-use crate::support::{DEADLINE, clean_command, eventually, free_port, request};
 
 /// The variable with the URL of the bucket.
 const BUCKET: &str = "JETSINK_TEST_BUCKET";
@@ -34,7 +34,7 @@ async fn conforms_at(
     if let Ok(bucket) = env::var(BUCKET) {
         return conforms(&bucket).await;
     }
-    let mut server = Command::from(clean_command(crate::support::tool(tool)));
+    let mut server = Command::from(clean_command(jetsink_harness::tool(tool)));
     server
         .arg(port.to_string())
         .stdout(Stdio::null())
@@ -160,8 +160,9 @@ async fn the_sink_conforms_at_azure() {
 mod nightly {
     use std::{env, fs};
 
+    use jetsink_harness::servers::Bucket;
+
     use super::{BUCKET, conforms, run_in_child_process};
-    use crate::servers::Bucket;
 
     #[tokio::test(flavor = "multi_thread")]
     async fn the_sink_conforms_at_the_chosen_s3_server() {

@@ -1,12 +1,12 @@
 //! Which requests the sink sends, and what it makes of the responses of stores that cannot run here.
 
 use axum::http::Method;
+use jetsink_harness::{
+    Daemon, Rig, RigPlan, ensure, eventually, eventually_promptly, free_port, holds_until, small,
+};
 use tokio::time::Instant;
 
 use super::mock::{KEY, MockS3, Request, error};
-use crate::support::{
-    Daemon, Rig, RigPlan, ensure, eventually, eventually_promptly, free_port, holds_until, small,
-};
 
 async fn start() -> (Rig, MockS3) {
     (

@@ -4,10 +4,10 @@
 use std::path::{Path, PathBuf};
 
 use async_nats::ConnectOptions;
+use jetsink_harness::servers::Bucket;
+use jetsink_harness::{Client, Daemon, Rig, RigPlan, Server, ServerPlan, copy_folder};
 
 use super::settings;
-use crate::servers::Bucket;
-use crate::support::{Client, Daemon, Rig, RigPlan, Server, ServerPlan, copy_folder};
 
 /// A file or folder of the vector.
 pub(crate) fn written(name: &str) -> PathBuf {

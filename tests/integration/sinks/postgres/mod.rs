@@ -6,17 +6,19 @@ pub(super) mod tls;
 
 use std::sync::Arc;
 
-use jetsink::delivery::Sink;
-use jetsink::disposition::Fault;
-use jetsink::message::envelope::{Envelope, SourceNames};
-use jetsink::sinks::postgres::PostgresSettings;
-use jetsink::sinks::{OpenError, SinkSettings as _};
-use jetsink::testing::conformance::{self, Rig, large_message, message, messages, write_now};
-
-use crate::servers::Postgres;
+use jetsink_conformance::{self as conformance, Rig, write_now};
+use jetsink_delivery::Sink;
+use jetsink_disposition::Fault;
+use jetsink_harness::servers::Postgres;
+use jetsink_message::envelope::{Envelope, SourceNames};
+use jetsink_sinks_contract::{OpenError, SinkSettings as _};
+use jetsink_sinks_kit::conformance::{large_message, message, messages};
+use jetsink_sinks_postgres::PostgresSettings;
+use jetsink_sinks_table::Sql;
 
 pub(crate) async fn open(url: &str, settings: &str) -> Result<Arc<dyn Sink>, OpenError> {
-    let settings: PostgresSettings = toml::from_str(&format!("url = {url:?}\n{settings}")).unwrap();
+    let settings: Sql<PostgresSettings> =
+        toml::from_str(&format!("url = {url:?}\n{settings}")).unwrap();
     settings.open(&SourceNames::shared("ORDERS", "sink")).await
 }
 

@@ -3,14 +3,14 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use jetsink::delivery::Sink;
-use jetsink::disposition::Fault;
-use jetsink::testing::conformance::write_now;
+use jetsink_conformance::write_now;
+use jetsink_delivery::Sink;
+use jetsink_disposition::Fault;
+use jetsink_harness::Proxy;
+use jetsink_harness::servers::{Pooler, Postgres};
 use serde_json::{Value, json};
 
 use super::{open, order};
-use crate::servers::{Pooler, Postgres};
-use crate::support::Proxy;
 
 const IDENTITY: &str = "stream text, stream_sequence bigint, timestamp timestamptz, UNIQUE (stream, stream_sequence, timestamp)";
 const COLUMNS: &str = "table = 't'\ncolumns = { n = 'payload.n', found = 'payload.name' }";

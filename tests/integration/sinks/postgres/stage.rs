@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use jetsink::delivery::Sink;
-use jetsink::testing::conformance::write_now;
+use jetsink_conformance::write_now;
+use jetsink_delivery::Sink;
+use jetsink_harness::servers::{Pooler, Postgres};
+use jetsink_harness::{ensure, eventually};
 
 use super::{open, order};
-use crate::servers::{Pooler, Postgres};
-use crate::support::{ensure, eventually};
 
 const TEMPORARY: &str =
     "SELECT oid FROM pg_class WHERE relpersistence = 't' AND relkind = 'r' ORDER BY oid";

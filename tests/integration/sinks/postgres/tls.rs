@@ -4,12 +4,13 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-use jetsink::testing::conformance::{messages, write_now};
+use jetsink_conformance::write_now;
+use jetsink_harness::servers::Postgres;
+use jetsink_harness::{Daemon, Rig};
+use jetsink_sinks_kit::conformance::messages;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, date_time_ymd};
 
 use super::{open, refusal, stored};
-use crate::servers::Postgres;
-use crate::support::{Daemon, Rig};
 
 /// Writes a self-signed certificate for `localhost` as `name.pem`, and its key as `name.key`.
 pub(crate) fn certificate(

@@ -1,8 +1,9 @@
 //! No table that jetsink proposes or extends loses a later field.
 
+use jetsink_harness::ServerKind;
+use jetsink_harness::shell::Shell;
+
 use super::Database;
-use crate::support::ServerKind;
-use crate::support::shell::Shell;
 
 /// Runs each command after its payload is published, and returns the rows of the query.
 async fn rows_after(steps: [(&str, &str); 2], query: &str) -> Vec<String> {

@@ -1,7 +1,8 @@
 //! A time in a row key finds the row that earlier releases have stored, and `check` warns of it.
 
+use jetsink_harness::RigPlan;
+
 use super::{Database, pipeline, run_command};
-use crate::support::RigPlan;
 
 /// Stores these times as keys of a new table. Returns what `check --connect` said before.
 async fn store(database: &Database, options: &str, times: &[&str]) -> String {

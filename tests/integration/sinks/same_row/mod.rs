@@ -8,9 +8,10 @@ mod times;
 
 use std::path::Path;
 
+use jetsink_harness::servers::{Clickhouse, Mysql, Postgres};
+use jetsink_harness::{CommandOutput, Jetsink, Rig, Settings};
+
 use crate::guides::table_recipes::database::Database;
-use crate::servers::{Clickhouse, Mysql, Postgres};
-use crate::support::{CommandOutput, Jetsink, Rig, Settings};
 
 /// One hour ahead of UTC in December.
 const ZONE: &str = "Europe/Berlin";

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::fs;
 
 use async_nats::HeaderMap;
+use jetsink_harness::{Rig, RigPlan};
 use serde::Deserialize;
 
 use super::{Database, pipeline, run_command};
-use crate::support::{Rig, RigPlan};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]

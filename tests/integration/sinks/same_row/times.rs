@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
+use jetsink_harness::servers::{Bucket, IcebergReader};
+use jetsink_harness::{Daemon, RigPlan, Settings};
 use jiff::SignedDuration;
 use jiff::civil::{DateTime, datetime};
 
 use super::{Database, pipeline};
-use crate::servers::{Bucket, IcebergReader};
-use crate::support::{Daemon, RigPlan, Settings};
 
 const TIMES: &str = include_str!("times.txt");
 const MANUAL: &str = include_str!("../../../../docs/reference/tables.md");

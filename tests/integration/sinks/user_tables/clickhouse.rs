@@ -1,16 +1,17 @@
-use jetsink::disposition::Fault;
-use jetsink::message::envelope::SourceNames;
-use jetsink::sinks::SinkSettings as _;
-use jetsink::sinks::clickhouse::ClickhouseSettings;
-use jetsink::testing::conformance::write_now;
+use jetsink_conformance::write_now;
+use jetsink_disposition::Fault;
+use jetsink_harness::servers::Clickhouse;
+use jetsink_harness::{Daemon, Rig};
+use jetsink_message::envelope::SourceNames;
+use jetsink_sinks_clickhouse::ClickhouseSettings;
+use jetsink_sinks_contract::SinkSettings as _;
+use jetsink_sinks_table::Sql;
 
 use super::{assert_refused, finding, findings, open, order, write};
-use crate::servers::Clickhouse;
-use crate::support::{Daemon, Rig};
 
 const COLUMNS: &str = "stream String, stream_sequence Nullable(UInt64), timestamp DateTime64(6)";
 
-fn settings(url: &str, table: &str, more: &str) -> ClickhouseSettings {
+fn settings(url: &str, table: &str, more: &str) -> Sql<ClickhouseSettings> {
     toml::from_str(&format!(
         "url = {url:?}\ntable = {table:?}\ncolumns.id = 'payload.id'\n{more}"
     ))
@@ -151,7 +152,7 @@ async fn a_typed_table_is_created_and_takes_any_body() {
     let server = Clickhouse::start().await;
     let columns = "columns.body = { from = 'payload', type = 'bytes', required = true }\n\
                    columns.at = { from = 'headers.At', type = 'timestamp', unit = 's' }";
-    let settings: ClickhouseSettings =
+    let settings: Sql<ClickhouseSettings> =
         toml::from_str(&format!("url = {:?}\ntable = 't'\n{columns}", server.url())).unwrap();
     let mut message = order(1, b"\x08\x96\x00\"\\\n\xff");
     message.headers.append("At", "1.5");

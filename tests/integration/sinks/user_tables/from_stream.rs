@@ -2,10 +2,9 @@
 
 use std::path::Path;
 
+use jetsink_harness::servers::Postgres;
+use jetsink_harness::{Daemon, Jetsink, Rig, RigPlan, Settings};
 use serde_json::{Value, json};
-
-use crate::servers::Postgres;
-use crate::support::{Daemon, Jetsink, Rig, RigPlan, Settings};
 
 async fn stdout_of(config: &Path, arguments: &[&str]) -> String {
     let output = Jetsink::new().args(arguments).config(config).run().await;
@@ -17,7 +16,7 @@ fn order(number: u64) -> Vec<u8> {
 }
 
 fn now() -> u64 {
-    use jetsink::base::clock::{Clock as _, SystemClock};
+    use jetsink_base::clock::{Clock as _, SystemClock};
     SystemClock.now().0.unsigned_abs() / 1_000_000
 }
 

@@ -1,7 +1,7 @@
 //! Generated JSON values, each with what it means. This is the oracle of `properties.rs`, and shares
 //! no code with the conversion.
 
-use jetsink::disposition::Rng;
+use jetsink_base::backoff::Rng;
 use jiff::civil::{Date, date};
 use jiff::tz::Offset;
 use serde_json::{Value, json};

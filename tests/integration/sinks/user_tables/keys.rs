@@ -1,17 +1,18 @@
 //! Tables with `key` in all databases: the spellings of a key, the numbers of a counter, and the
 //! printed SQL, also for partitioned tables.
 
-use jetsink::diagnostics::{Finding, Level};
-use jetsink::disposition::Fault;
-use jetsink::sinks::SinkSettings;
-use jetsink::sinks::clickhouse::ClickhouseSettings;
-use jetsink::sinks::postgres::PostgresSettings;
-use jetsink::sinks::sqlite::SqliteSettings;
-use jetsink::testing::conformance::write_now;
+use jetsink_conformance::write_now;
+use jetsink_diagnostics::{Finding, Level};
+use jetsink_disposition::Fault;
+use jetsink_harness::servers::{Clickhouse, Postgres};
+use jetsink_sinks_clickhouse::ClickhouseSettings;
+use jetsink_sinks_contract::SinkSettings;
+use jetsink_sinks_postgres::PostgresSettings;
+use jetsink_sinks_sqlite::SqliteSettings;
+use jetsink_sinks_table::Sql;
 
 use super::sqlite::lines;
 use super::{assert_refused, finding, findings, open, order, write};
-use crate::servers::{Clickhouse, Postgres};
 
 const UUID: &str = "0a0b0c0d-0000-4000-8000-00000000000f";
 const PG_VERSION: &str = "stream_created timestamptz, stream_sequence bigint";
@@ -164,7 +165,7 @@ async fn keys_in_sqlite() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("shop.db");
     let settings = |lines: &str| {
-        toml::from_str::<SqliteSettings>(&format!("path = {path:?}\n{lines}")).unwrap()
+        toml::from_str::<Sql<SqliteSettings>>(&format!("path = {path:?}\n{lines}")).unwrap()
     };
     let sql = async |sql: &str| {
         if sql.starts_with("SELECT") {
@@ -188,7 +189,8 @@ async fn keys_in_sqlite() {
 async fn keys_and_partitions_in_postgres() {
     let server = Postgres::start().await;
     let settings = |lines: &str| {
-        toml::from_str::<PostgresSettings>(&format!("url = {:?}\n{lines}", server.url())).unwrap()
+        toml::from_str::<Sql<PostgresSettings>>(&format!("url = {:?}\n{lines}", server.url()))
+            .unwrap()
     };
     let sql = async |sql: &str| server.sql(sql).await;
     let device = format!("device int UNIQUE, level int, {PG_VERSION}");
@@ -263,7 +265,8 @@ async fn keys_and_partitions_in_postgres() {
 async fn keys_and_partitions_in_clickhouse() {
     let server = Clickhouse::start().await;
     let settings = |lines: &str| {
-        toml::from_str::<ClickhouseSettings>(&format!("url = {:?}\n{lines}", server.url())).unwrap()
+        toml::from_str::<Sql<ClickhouseSettings>>(&format!("url = {:?}\n{lines}", server.url()))
+            .unwrap()
     };
     let sql = async |script: &str| {
         let mut rows = Vec::new();

@@ -12,12 +12,13 @@ mod sqlite;
 
 use std::sync::Arc;
 
-use jetsink::delivery::Sink;
-use jetsink::diagnostics::Finding;
-use jetsink::disposition::Fault;
-use jetsink::message::envelope::{Envelope, SourceNames};
-use jetsink::sinks::SinkSettings;
-use jetsink::testing::conformance::{message, write_now};
+use jetsink_conformance::write_now;
+use jetsink_delivery::Sink;
+use jetsink_diagnostics::Finding;
+use jetsink_disposition::Fault;
+use jetsink_message::envelope::{Envelope, SourceNames};
+use jetsink_sinks_contract::SinkSettings;
+use jetsink_sinks_kit::conformance::message;
 
 /// What `check --connect` finds.
 async fn findings(settings: &impl SinkSettings) -> Vec<Finding> {

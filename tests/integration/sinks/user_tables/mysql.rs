@@ -2,27 +2,29 @@
 
 use std::sync::Arc;
 
-use jetsink::delivery::Sink;
-use jetsink::disposition::Fault;
-use jetsink::sinks::mysql::MysqlSettings;
-use jetsink::testing::conformance::{large_message, message, write_now};
+use jetsink_conformance::write_now;
+use jetsink_delivery::Sink;
+use jetsink_disposition::Fault;
+use jetsink_harness::eventually;
+use jetsink_harness::servers::Mysql;
+use jetsink_sinks_kit::conformance::{large_message, message};
+use jetsink_sinks_mysql::MysqlSettings;
+use jetsink_sinks_table::Sql;
 use serde_json::json;
 
 use super::{assert_refused, finding, findings, open, order, write};
-use crate::servers::Mysql;
 use crate::sinks::mysql::stored;
-use crate::support::eventually;
 
 pub(super) const IDENTITY: &str =
     "stream varbinary(255), stream_sequence bigint, timestamp datetime(6)";
 pub(super) const UNIQUE: &str = "UNIQUE (stream, stream_sequence, timestamp)";
 
-pub(super) fn settings(server: &Mysql, lines: &str) -> MysqlSettings {
+pub(super) fn settings(server: &Mysql, lines: &str) -> Sql<MysqlSettings> {
     crate::sinks::mysql::settings(&server.url(), lines)
 }
 
 /// Runs the SQL of the only finding, as an operator's client would.
-async fn repair(server: &Mysql, settings: &MysqlSettings, words: &str) {
+async fn repair(server: &Mysql, settings: &Sql<MysqlSettings>, words: &str) {
     let remedy = finding(settings, words).await.remedy;
     server.sql(remedy.strip_prefix("run: ").unwrap()).await;
 }

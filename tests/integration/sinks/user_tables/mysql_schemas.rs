@@ -1,6 +1,7 @@
 //! Tables as applications and their ORMs make them in MySQL and MariaDB, on a server in UTC+9.
 
-use jetsink::diagnostics::Level;
+use jetsink_diagnostics::Level;
+use jetsink_harness::servers::Mysql;
 
 use super::keys::{
     each_key_has_one_spelling, sql_of, the_printed_sql_works_on_partitions,
@@ -8,7 +9,6 @@ use super::keys::{
 };
 use super::mysql::{IDENTITY, UNIQUE, settings};
 use super::{assert_refused, finding, findings, open, write};
-use crate::servers::Mysql;
 
 const VERSION: &str = "stream_created datetime(6), stream_sequence bigint";
 

@@ -1,19 +1,20 @@
-use jetsink::disposition::Fault;
-use jetsink::message::envelope::{Envelope, SourceNames};
-use jetsink::sinks::SinkSettings as _;
-use jetsink::sinks::postgres::PostgresSettings;
-use jetsink::testing::conformance::write_now;
+use jetsink_conformance::write_now;
+use jetsink_disposition::Fault;
+use jetsink_harness::servers::Postgres;
+use jetsink_harness::servers::postgres::connect;
+use jetsink_harness::{Daemon, Rig};
+use jetsink_message::envelope::{Envelope, SourceNames};
+use jetsink_sinks_contract::SinkSettings as _;
+use jetsink_sinks_postgres::PostgresSettings;
+use jetsink_sinks_table::Sql;
 use tokio::net::TcpListener;
 
 use super::{assert_refused, finding, findings, open, order, write};
-use crate::servers::Postgres;
-use crate::servers::postgres::connect;
-use crate::support::{Daemon, Rig};
 
 const COLUMNS: &str = "stream text, stream_sequence bigint, timestamp timestamptz";
 const IDENTITY: &str = "stream, stream_sequence, timestamp";
 
-fn settings(url: &str, table: &str, more: &str) -> PostgresSettings {
+fn settings(url: &str, table: &str, more: &str) -> Sql<PostgresSettings> {
     toml::from_str(&format!("url = {url:?}\ntable = {table:?}\n{more}")).unwrap()
 }
 

@@ -6,19 +6,21 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use jetsink::disposition::{Fault, Rng};
-use jetsink::message::envelope::SourceNames;
-use jetsink::sinks::SinkSettings;
-use jetsink::sinks::clickhouse::ClickhouseSettings;
-use jetsink::sinks::postgres::PostgresSettings;
-use jetsink::sinks::sqlite::SqliteSettings;
-use jetsink::testing::conformance::write_now;
+use jetsink_base::backoff::Rng;
+use jetsink_conformance::write_now;
+use jetsink_disposition::Fault;
+use jetsink_harness::number_from_env;
+use jetsink_harness::servers::{Clickhouse, Mysql, Postgres};
+use jetsink_message::envelope::SourceNames;
+use jetsink_sinks_clickhouse::ClickhouseSettings;
+use jetsink_sinks_contract::SinkSettings;
+use jetsink_sinks_postgres::PostgresSettings;
+use jetsink_sinks_sqlite::SqliteSettings;
+use jetsink_sinks_table::Sql;
 use serde_json::{Value, json};
 
 use super::generated::{Generated, Meaning};
 use super::order;
-use crate::servers::{Clickhouse, Mysql, Postgres};
-use crate::support::number_from_env;
 
 const MESSAGES: u64 = 250;
 const I16: RangeInclusive<i128> = -(1 << 15)..=(1 << 15) - 1;
@@ -271,7 +273,7 @@ async fn postgres_stores_each_value_as_it_was_sent_or_names_the_column() {
             server.url(),
             case.columns("")
         );
-        let settings: PostgresSettings = toml::from_str(&settings).unwrap();
+        let settings: Sql<PostgresSettings> = toml::from_str(&settings).unwrap();
         let sql = format!("SELECT stream_sequence || '=' || ({query})::text FROM t{table}");
         case.check(&settings, false, async || server.sql(&sql).await)
             .await;
@@ -333,7 +335,7 @@ async fn clickhouse_stores_each_value_as_it_was_sent_or_names_the_column() {
             server.url(),
             case.columns("")
         );
-        let settings: ClickhouseSettings = toml::from_str(&settings).unwrap();
+        let settings: Sql<ClickhouseSettings> = toml::from_str(&settings).unwrap();
         let sql = format!(
             "SELECT concat(toString(stream_sequence), '=', toString({query})) FROM t{table}"
         );
@@ -415,7 +417,7 @@ async fn sqlite_stores_each_value_as_it_was_sent_or_names_the_column() {
     ];
     for (table, case @ Case(kind, _, query)) in cases.iter().enumerate() {
         let columns = case.columns(&format!(", type = '{kind}'"));
-        let settings: SqliteSettings =
+        let settings: Sql<SqliteSettings> =
             toml::from_str(&format!("path = {path:?}\ntable = 't{table}'\n{columns}")).unwrap();
         let read = async || {
             super::sqlite::lines(

@@ -1,14 +1,15 @@
 use std::path::Path;
 
-use jetsink::disposition::Fault;
-use jetsink::message::envelope::SourceNames;
-use jetsink::sinks::SinkSettings as _;
-use jetsink::sinks::sqlite::SqliteSettings;
-use jetsink::testing::conformance::write_now;
+use jetsink_conformance::write_now;
+use jetsink_disposition::Fault;
+use jetsink_message::envelope::SourceNames;
+use jetsink_sinks_contract::SinkSettings as _;
+use jetsink_sinks_sqlite::SqliteSettings;
+use jetsink_sinks_table::Sql;
 
 use super::{assert_refused, finding, findings, open, order, write};
 
-fn settings(path: &Path) -> SqliteSettings {
+fn settings(path: &Path) -> Sql<SqliteSettings> {
     toml::from_str(&format!(
         "path = {path:?}\ntable = 't'\ncolumns.id = 'payload.id'"
     ))
@@ -104,7 +105,7 @@ async fn a_table_that_is_not_strict_changes_no_value() {
     let create = "CREATE TABLE t (id BIGINT UNIQUE, paid BOOLEAN, at DATETIME, doc JSON, state DEFAULT 'new', body BLOB, stream_sequence INT, stream_created)";
     database.execute_batch(create).unwrap();
     let columns = "key = ['id']\n[columns]\nid = 'payload.id'\npaid = 'payload.paid'\nat = 'payload.at'\ndoc = 'payload.doc'\nbody = 'payload'\nstate = { from = 'payload.state', use_default = true }";
-    let settings: SqliteSettings =
+    let settings: Sql<SqliteSettings> =
         toml::from_str(&format!("path = {path:?}\ntable = 't'\n{columns}")).unwrap();
     let sink = open(&settings).await;
     let bodies = [
@@ -147,7 +148,7 @@ async fn the_advice_for_a_uuid_key_without_hyphens_keeps_one_row() {
     let table = "CREATE TABLE t (id char(32) NOT NULL UNIQUE, stream_created text, stream_sequence integer);
         INSERT INTO t (id) VALUES ('abcdef12345641238123456789abc001')";
     database.execute_batch(table).unwrap();
-    let settings = |from: &str| -> SqliteSettings {
+    let settings = |from: &str| -> Sql<SqliteSettings> {
         let column = format!("columns.id = {{ from = {from}, type = 'uuid' }}");
         toml::from_str(&format!(
             "path = {path:?}\ntable = 't'\nkey = ['id']\n{column}"

@@ -2,7 +2,7 @@
 
 use chrono::TimeDelta;
 
-use crate::message::expression::value::truncated;
+use crate::expression::value::truncated;
 
 /// Each unit with its nanoseconds. `ms` and `min` must come before `m`.
 const UNITS: [(&str, i64); 8] = [

@@ -6,13 +6,13 @@ use jiff::tz::Offset;
 use jiff::{SignedDuration, civil};
 
 use super::{UNKNOWN_ZONE, in_range, local, zone};
-use crate::message::expression::functions::{Call, Outcome};
+use crate::expression::functions::{Call, Outcome};
 
 /// Local times are counted from here, as if they were in UTC. A timestamp of jiff would not reach
 /// 31 December 9999, which is a usual end of validity.
 const EPOCH: civil::DateTime = civil::datetime(1970, 1, 1, 0, 0, 0, 0);
 
-pub(in crate::message::expression::functions) fn is_format(format: &str) -> bool {
+pub(in crate::expression::functions) fn is_format(format: &str) -> bool {
     formatted(DateTime::UNIX_EPOCH.fixed_offset(), format).is_some()
 }
 

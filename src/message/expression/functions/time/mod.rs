@@ -8,8 +8,8 @@ use chrono::{DateTime, Datelike as _, FixedOffset, TimeDelta, Timelike as _, Utc
 
 pub(super) use self::format::is_format;
 use super::{Call, Constant, Function, Outcome, global, member};
-use crate::message::expression::error::Failure;
-use crate::message::expression::value::{Value, truncated};
+use crate::expression::error::Failure;
+use crate::expression::value::{Value, truncated};
 
 /// The years 1 to 9999, which a timestamp of CEL covers.
 const FIRST_SECOND: i64 = -62_135_596_800;
@@ -93,17 +93,13 @@ pub(super) static FUNCTIONS: &[Function] = &[
     ),
 ];
 
-pub(in crate::message::expression) fn checked_timestamp<'a>(
-    time: DateTime<Utc>,
-) -> Option<Value<'a>> {
+pub(in crate::expression) fn checked_timestamp<'a>(time: DateTime<Utc>) -> Option<Value<'a>> {
     let is_in_range = (FIRST_SECOND..=LAST_SECOND).contains(&time.timestamp());
     is_in_range.then_some(Value::Timestamp(time))
 }
 
 /// A duration of CEL has at most 64 bits of nanoseconds.
-pub(in crate::message::expression) fn checked_duration<'a>(
-    duration: TimeDelta,
-) -> Option<Value<'a>> {
+pub(in crate::expression) fn checked_duration<'a>(duration: TimeDelta) -> Option<Value<'a>> {
     duration
         .num_nanoseconds()
         .map(|_| Value::Duration(duration))

@@ -2,17 +2,17 @@
 
 use std::path::Path;
 
+use jetsink_config::draft::Unchecked;
+use jetsink_config::{Assignment, ConfigError, Loaded, Place, Problem};
 use toml::Value;
 
 use super::Document;
-use crate::config::draft::Unchecked;
-use crate::config::{Assignment, ConfigError, Loaded, Place, Problem};
 
 /// Stands for the name of a file in problems and warnings.
 pub(super) const NAME: &str = "the command line";
 
 impl Document {
-    pub(crate) fn check(&self) -> Result<Loaded, ConfigError> {
+    pub fn check(&self) -> Result<Loaded, ConfigError> {
         let unchecked = self.unchecked(None);
         if self.may_lack_columns {
             unchecked.check_without_columns(&self.environment)
@@ -23,18 +23,18 @@ impl Document {
 
     /// Checks it with the sections that it inherits from `base`. `None` if that file is missing, or
     /// if the result is not valid.
-    pub(crate) fn check_extending(&self, base: &Path) -> Option<Loaded> {
+    pub fn check_extending(&self, base: &Path) -> Option<Loaded> {
         let unchecked = self.unchecked(Some(base.to_str()?));
         unchecked.check(&self.environment).ok()
     }
 
     /// Whether it can run as it is, without further columns.
-    pub(crate) fn is_complete(&self) -> bool {
+    pub fn is_complete(&self) -> bool {
         self.unchecked(None).check(&self.environment).is_ok()
     }
 
     /// The same sections with the settings of other flags.
-    pub(crate) fn with_flags(mut self, flags: Vec<Assignment>) -> Self {
+    pub fn with_flags(mut self, flags: Vec<Assignment>) -> Self {
         self.environment.flags = flags;
         self
     }
@@ -55,7 +55,7 @@ impl Document {
     }
 
     /// A line for each problem, in the order of the document. It names the flag that has set the key.
-    pub(crate) fn describe(&self, problems: &[Problem]) -> Vec<String> {
+    pub fn describe(&self, problems: &[Problem]) -> Vec<String> {
         let paths = self.paths();
         let mut problems = Vec::from_iter(problems);
         problems.sort_by_cached_key(|problem| {

@@ -17,24 +17,24 @@ mod tests;
 
 use std::collections::BTreeMap;
 
+use jetsink_config::{Assignment, Environment};
 use toml::{Table, Value};
 
-pub(crate) use self::overrides::HEADER_FLAG;
+pub use self::overrides::HEADER_FLAG;
 use self::section::Section;
-use crate::config::{Assignment, Environment};
-use crate::operations::setup::columns::Setting;
+use crate::setup::columns::Setting;
 
-pub(crate) struct Document {
+pub struct Document {
     /// By name. The opening comment has the empty name.
     sections: BTreeMap<String, Section>,
     /// The variables and flags, which override the sections.
     environment: Environment,
     /// Whether `key` and `rows` can name columns that `jetsink columns` will add.
-    pub(crate) may_lack_columns: bool,
+    pub may_lack_columns: bool,
 }
 
 impl Document {
-    pub(crate) fn new(flags: Vec<Assignment>) -> Self {
+    pub fn new(flags: Vec<Assignment>) -> Self {
         let mut environment = Environment::of_process();
         environment.flags = flags;
         Self {
@@ -56,12 +56,12 @@ impl Document {
     }
 
     /// Removes the sections for which `keeps` is false.
-    pub(crate) fn retain_sections(&mut self, keeps: impl Fn(&str) -> bool) {
+    pub fn retain_sections(&mut self, keeps: impl Fn(&str) -> bool) {
         self.sections.retain(|name, _| keeps(name));
     }
 
     /// The environment variables from which a file reads its secrets.
-    pub(crate) fn variables(&self) -> Vec<String> {
+    pub fn variables(&self) -> Vec<String> {
         let variables = self.written_sections().flat_map(Section::variables);
         let mut variables: Vec<_> = variables.map(str::to_owned).collect();
         variables.dedup();
@@ -69,7 +69,7 @@ impl Document {
     }
 
     /// The values that a reader of the saved file would find.
-    pub(crate) fn values(&self) -> Table {
+    pub fn values(&self) -> Table {
         let mut root = Table::new();
         for section in self.written_sections() {
             let names = section.name.split_terminator('.');
@@ -88,7 +88,7 @@ impl Document {
     }
 
     /// The text of the file.
-    pub(crate) fn toml(&self) -> String {
+    pub fn toml(&self) -> String {
         self.written_sections().map(Section::to_string).collect()
     }
 

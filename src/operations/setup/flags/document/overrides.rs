@@ -1,16 +1,16 @@
 //! Adds the settings of variables and flags to a document, so that its file does the same without
 //! them. A secret stays in a variable.
 
+use jetsink_base::text::on_one_line;
+use jetsink_config::{self as config, Override, Place};
 use toml::Value;
 
 use super::Document;
 use super::check::NAME;
 use super::section::Section;
-use crate::base::text::on_one_line;
-use crate::config::{self, Override, Place};
-use crate::operations::setup::columns::Setting;
+use crate::setup::columns::Setting;
 
-pub(crate) const HEADER_FLAG: &str = "--header";
+pub const HEADER_FLAG: &str = "--header";
 
 /// The variable for the headers of `--header`, in a file.
 const HEADERS_VARIABLE: &str = "WEBHOOK_HEADERS";
@@ -18,7 +18,7 @@ const HEADERS_VARIABLE: &str = "WEBHOOK_HEADERS";
 const DELETE_URL_VARIABLE: &str = "WEBHOOK_DELETE_URL";
 
 impl Document {
-    pub(crate) fn with_overrides(mut self) -> Self {
+    pub fn with_overrides(mut self) -> Self {
         let mut overrides = self.environment.overrides();
         // A secret header must see whether `headers_file` is set.
         overrides.sort_by_key(|given| given.is_secret);
@@ -54,7 +54,7 @@ impl Document {
     }
 
     /// The first of these keys that a flag or a variable sets.
-    pub(crate) fn overridden(&self, keys: &[String]) -> Option<String> {
+    pub fn overridden(&self, keys: &[String]) -> Option<String> {
         let overrides = self.environment.overrides().into_iter();
         overrides
             .map(|given| given.key)

@@ -1,16 +1,17 @@
 //! Adds proposed columns or statements to the sections of a sink.
 
+use jetsink_base::text::on_one_line;
+use jetsink_message::proposal::column::ProposedColumn;
+
 use super::Document;
 use super::section::Section;
-use crate::base::text::on_one_line;
-use crate::message::proposal::column::ProposedColumn;
-use crate::operations::setup::columns::{
+use crate::setup::columns::{
     ColumnLine, ColumnLines, LEDGER_PURPOSE, Proposal, ProposedStatements, Setting,
 };
 
 impl Document {
     /// A column that is set already wins over the proposed column of its name.
-    pub(crate) fn add_proposal(&mut self, sink: &str, proposal: &Proposal) {
+    pub fn add_proposal(&mut self, sink: &str, proposal: &Proposal) {
         let section = self.sink_section(sink);
         for setting in proposal.settings() {
             section.add(setting);
@@ -28,7 +29,7 @@ impl Document {
     }
 
     /// Adds these columns, or replaces those of their names.
-    pub(crate) fn set_columns(&mut self, sink: &str, columns: &[ProposedColumn]) {
+    pub fn set_columns(&mut self, sink: &str, columns: &[ProposedColumn]) {
         let section = self.columns_section(sink);
         for column in columns {
             section.add(Setting::of_column(column));
@@ -36,7 +37,7 @@ impl Document {
     }
 
     /// Replaces the table, the key and the columns by statements and their parameters.
-    pub(crate) fn add_statements(
+    pub fn add_statements(
         &mut self,
         sink: &str,
         proposal: &Proposal,
@@ -78,7 +79,7 @@ impl Document {
         self.begin_columns(sink, &proposal.heading, &statements.parameters);
     }
 
-    pub(crate) fn sink_section(&mut self, sink: &str) -> &mut Section {
+    pub fn sink_section(&mut self, sink: &str) -> &mut Section {
         self.section(&format!("sink.{sink}"))
     }
 

@@ -4,12 +4,12 @@ use std::fmt;
 
 use toml::Value;
 
-use crate::operations::setup::columns::{Setting, dotted_key};
+use crate::setup::columns::{Setting, dotted_key};
 
 const SECRET_COMMENT: &str =
     "The secret is not in this file: set the variable that this key names.";
 
-pub(crate) struct Section {
+pub struct Section {
     /// Such as `consumer`, or `sink.TYPE.columns`.
     pub(super) name: String,
     /// Sections follow each other in the order of their first entries.
@@ -67,7 +67,7 @@ impl Section {
     }
 
     /// Adds a setting, unless a flag or a variable has set its key.
-    pub(crate) fn add_default(&mut self, setting: Setting) {
+    pub fn add_default(&mut self, setting: Setting) {
         if !self.has(&setting.key.join(".")) {
             self.add(setting);
         }

@@ -1,9 +1,10 @@
 use std::path::Path;
 
+use jetsink_base::value::{ColumnOptions, DataType};
+use jetsink_config::draft::Unchecked;
+use jetsink_message::proposal::column::ProposedColumn;
+
 use super::*;
-use crate::base::value::{ColumnOptions, DataType};
-use crate::config::draft::Unchecked;
-use crate::message::proposal::column::ProposedColumn;
 
 fn with_settings(settings: &[(&str, &str)]) -> Document {
     let flag = |(key, text): &(&str, &str)| Assignment::of_flag("--set", *key, text);

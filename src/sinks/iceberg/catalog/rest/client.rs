@@ -2,18 +2,18 @@
 
 use std::time::Duration;
 
+use jetsink_diagnostics::Detail;
+use jetsink_disposition::Fault;
+use jetsink_sinks_web::aws_signature::AwsSigner;
+use jetsink_sinks_web::client::{Auth, Exchange, Protocol, SendError, WebClient};
+use jetsink_sinks_web::oauth::AccessTokenCache;
+use jetsink_sinks_web::transport as web;
 use reqwest::header::{ACCEPT, CONTENT_TYPE};
 use reqwest::{Method, RequestBuilder};
 use serde_json::Value;
 
 use super::response::{Response, UNAUTHENTICATED};
-use crate::diagnostics::Detail;
-use crate::disposition::Fault;
-use crate::sinks::iceberg::catalog::{CatalogError, CatalogSettings};
-use crate::sinks::kit::aws_signature::AwsSigner;
-use crate::sinks::kit::oauth::AccessTokenCache;
-use crate::sinks::kit::web;
-use crate::sinks::kit::web_client::{Auth, Exchange, Protocol, SendError, WebClient};
+use crate::catalog::{CatalogError, CatalogSettings};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// The metadata of a table that keeps 100,000 snapshots fits.

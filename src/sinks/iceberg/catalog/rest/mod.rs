@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use iceberg::spec::TableMetadata;
 use iceberg::{TableRequirement, TableUpdate};
+use jetsink_delivery::BoxFuture;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -15,8 +16,7 @@ use serde_json::{Value, json};
 use self::client::Client;
 use self::routes::Routes;
 use super::{Catalog, CatalogError, CatalogSettings, NewTable, TableName};
-use crate::delivery::BoxFuture;
-use crate::sinks::iceberg::storage::{Grant, Properties, ScopedProperties, Storage, Vendor};
+use crate::storage::{Grant, Properties, ScopedProperties, Storage, Vendor};
 
 pub(super) struct RestCatalog {
     table: Arc<RemoteTable>,

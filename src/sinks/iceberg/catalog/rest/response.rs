@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use jetsink_base::secret::REDACTED;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
-use crate::base::secret::REDACTED;
-use crate::sinks::iceberg::catalog::CatalogError;
+use crate::catalog::CatalogError;
 
 /// The longest message of a catalog that jetsink shows.
 const MAX_MESSAGE_CHARS: usize = 300;

@@ -4,8 +4,8 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::sinks::iceberg::catalog::TableName;
-use crate::sinks::iceberg::storage::Properties;
+use crate::catalog::TableName;
+use crate::storage::Properties;
 
 const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 /// Stands between the levels of a namespace, unless the catalog names another separator.

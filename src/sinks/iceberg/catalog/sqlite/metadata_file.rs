@@ -10,7 +10,7 @@ use flate2::read::MultiGzDecoder;
 use iceberg::spec::TableMetadata;
 use uuid::Uuid;
 
-use crate::sinks::iceberg::catalog::CatalogError;
+use crate::catalog::CatalogError;
 
 pub(super) const EXTENSION: &str = ".metadata.json";
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];

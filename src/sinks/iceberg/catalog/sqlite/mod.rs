@@ -14,6 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use iceberg::spec::{FormatVersion, SortOrder, TableMetadata, TableMetadataBuilder};
 use iceberg::{TableRequirement, TableUpdate};
+use jetsink_delivery::BoxFuture;
 use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -22,8 +23,7 @@ use self::metadata_file::MetadataFile;
 use self::ownership::Mismatch;
 use self::registry::{Registry, RegistryError};
 use super::{Catalog, CatalogError, NewTable, TableName};
-use crate::delivery::BoxFuture;
-use crate::sinks::iceberg::storage::{Storage, StorageError};
+use crate::storage::{Storage, StorageError};
 
 /// The deadline of one call to SQLite, for a disk that hangs.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -124,8 +124,7 @@ impl SqliteCatalog {
     /// Writes the file, and makes it the current one in place of `old`.
     async fn publish(&self, file: &MetadataFile, old: Option<String>) -> Result<(), CatalogError> {
         self.storage.put(&file.location, file.encode()?).await?;
-        #[cfg(feature = "testing")]
-        crate::base::failpoint::hit("iceberg.before_swap");
+        jetsink_base::failpoint::hit("iceberg.before_swap");
         let new = file.location.clone();
         let is_current = self
             .query(move |registry| match old {

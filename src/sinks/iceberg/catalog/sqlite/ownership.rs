@@ -6,8 +6,8 @@
 use iceberg::spec::TableMetadata;
 
 use super::metadata_file::{self, MetadataFile};
-use crate::sinks::iceberg::catalog::CatalogError;
-use crate::sinks::iceberg::storage::{Storage, StorageError};
+use crate::catalog::CatalogError;
+use crate::storage::{Storage, StorageError};
 
 const RECOVERY: &str = "docs/guides/iceberg-sink.md#a-lost-or-outdated-catalog";
 

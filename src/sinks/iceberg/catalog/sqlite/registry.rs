@@ -5,12 +5,11 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use jetsink_diagnostics::{Detail, KnownCause};
+use jetsink_sinks_kit::disk::{DirectoryHandle, FileFailure, with_archive_mode};
 use rusqlite::{Connection, ErrorCode, OpenFlags, TransactionBehavior, params};
 
-use crate::diagnostics::{Detail, KnownCause};
-use crate::sinks::iceberg::catalog::{CatalogError, TableName};
-use crate::sinks::kit::disk::with_archive_mode;
-use crate::sinks::kit::disk::{DirectoryHandle, FileFailure};
+use crate::catalog::{CatalogError, TableName};
 
 /// How long SQLite waits for another program that writes.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(10);

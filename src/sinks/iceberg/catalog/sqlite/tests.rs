@@ -8,7 +8,7 @@ use iceberg::spec::{NestedField, PrimitiveType, Schema, Type, UnboundPartitionSp
 use iceberg::{TableRequirement, TableUpdate};
 
 use super::DELETE_AFTER_COMMIT;
-use crate::sinks::iceberg::catalog::{Catalog, CatalogError, CatalogSettings, NewTable};
+use crate::catalog::{Catalog, CatalogError, CatalogSettings, NewTable};
 
 fn open(directory: &Path) -> Arc<dyn Catalog> {
     CatalogSettings::in_directory(directory, "shop.orders")

@@ -14,6 +14,10 @@ mod syntax;
 
 use std::collections::BTreeMap;
 
+use jetsink_base::value::DataType;
+use jetsink_diagnostics::{Code, Finding};
+use jetsink_sinks_sql_text::Grammar;
+use jetsink_sinks_table::ledger::Statement;
 use tokio_postgres::Error;
 use tokio_postgres::error::{DbError, SqlState};
 use tokio_postgres::types::Type;
@@ -22,10 +26,6 @@ use self::required::may_lack_types;
 use self::syntax::{calls_json_function, is_in_exact_function, replace_placeholder};
 use super::parameter::type_name;
 use super::{PostgresLedger, lasting_cause};
-use crate::base::value::DataType;
-use crate::diagnostics::{Code, Finding};
-use crate::sinks::table::ledger::Statement;
-use crate::sinks::table::sql_text::Grammar;
 
 /// A type without operators. The server's reaction to a parameter of this type shows what the
 /// statement does with the parameter.

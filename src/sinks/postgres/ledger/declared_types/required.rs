@@ -1,6 +1,8 @@
 //! Finds the declared types without which PostgreSQL cannot prepare a statement, as for
 //! `:quantity * :price`. They take the place of the casts that the user would have to write.
 
+use jetsink_base::value::DataType;
+use jetsink_sinks_table::ledger::Statement;
 use tokio_postgres::Error;
 use tokio_postgres::error::{DbError, ErrorPosition, SqlState};
 use tokio_postgres::types::Type;
@@ -10,8 +12,6 @@ use super::{
     PROBE_TYPE, ParameterTypes, PostgresLedger, is_of_integer_target, is_of_store_or_cast,
     with_type,
 };
-use crate::base::value::DataType;
-use crate::sinks::table::ledger::Statement;
 
 /// The errors that a parameter without a type can cause.
 const LACK_OF_TYPES: [SqlState; 4] = [

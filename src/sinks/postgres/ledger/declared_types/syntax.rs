@@ -1,6 +1,6 @@
 //! Searches the text of a statement for what the server does not tell about its placeholders.
 
-use crate::sinks::table::sql_text::{Grammar, SqlToken};
+use jetsink_sinks_sql_text::{Grammar, SqlToken};
 
 /// These functions have an exact form, but PostgreSQL prefers their form for floats.
 const EXACT_FUNCTIONS: [&str; 6] = ["abs", "ceil", "ceiling", "floor", "round", "trunc"];

@@ -1,11 +1,12 @@
 //! Finds the columns to which a migration gives other values in the copy than in the source. A
 //! default such as `now()` fills the existing rows of each database separately, without events.
 
-use crate::sinks::table::sql_text::{Grammar, calls_function};
-use crate::sinks::table::{TableColumn, TableSchema};
+use jetsink_sinks_sql_text::{Grammar, calls_function};
+
+use crate::{TableColumn, TableSchema};
 
 /// Returns the columns that `new` adds to `old`, and whose default is not constant.
-pub(in crate::sinks::table::ledger) fn with_varying_default<'a>(
+pub(in crate::ledger) fn with_varying_default<'a>(
     old: &TableSchema,
     new: &'a TableSchema,
     grammar: Grammar,
@@ -42,7 +43,7 @@ pub(in crate::sinks::table::ledger) fn with_varying_default<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::sinks::table::ColumnType;
+    use crate::ColumnType;
 
     fn table(columns: &[(&str, &str)]) -> TableSchema {
         let column = |(name, default): &(&str, &str)| TableColumn {

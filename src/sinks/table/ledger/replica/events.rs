@@ -3,10 +3,11 @@
 
 use std::borrow::Cow;
 
-use crate::base::json::Members;
-use crate::base::value::DataType;
-use crate::message::record::{Change, Record, SpecialNull};
-use crate::sinks::table::{TableLayout, TableSchema};
+use jetsink_base::json::Members;
+use jetsink_base::value::DataType;
+use jetsink_message::record::{Change, Record, SpecialNull};
+
+use crate::{TableLayout, TableSchema};
 
 /// The statements of each shape cost round trips, and a batch rarely has more than three shapes.
 const MAX_SHAPES: usize = 16;
@@ -24,18 +25,18 @@ pub(super) enum FieldKind {
 
 /// The top-level fields of an event, in their order.
 #[derive(Debug, Default)]
-pub(in crate::sinks::table::ledger) struct EventShape(pub(super) Vec<(String, FieldKind)>);
+pub(in crate::ledger) struct EventShape(pub(super) Vec<(String, FieldKind)>);
 
 /// An event that has a row.
-pub(in crate::sinks::table::ledger) struct EventRow<'a> {
+pub(in crate::ledger) struct EventRow<'a> {
     /// The index in [`SourceEvents::shapes`].
-    pub(in crate::sinks::table::ledger) shape: usize,
+    pub(in crate::ledger) shape: usize,
     /// The name and the JSON of each field.
-    pub(in crate::sinks::table::ledger) fields: Vec<(Cow<'a, str>, &'a str)>,
+    pub(in crate::ledger) fields: Vec<(Cow<'a, str>, &'a str)>,
 }
 
 /// What one message does to the table.
-pub(in crate::sinks::table::ledger) enum SourceEvent<'a> {
+pub(in crate::ledger) enum SourceEvent<'a> {
     Row(EventRow<'a>),
     Delete,
     Truncate,
@@ -45,20 +46,18 @@ pub(in crate::sinks::table::ledger) enum SourceEvent<'a> {
 
 /// The events that one transaction can apply. Without `follow_source`, only `doubtful` is filled.
 #[derive(Default)]
-pub(in crate::sinks::table::ledger) struct SourceEvents<'a> {
-    pub(in crate::sinks::table::ledger) shapes: Vec<EventShape>,
-    pub(in crate::sinks::table::ledger) events: Vec<SourceEvent<'a>>,
+pub(in crate::ledger) struct SourceEvents<'a> {
+    pub(in crate::ledger) shapes: Vec<EventShape>,
+    pub(in crate::ledger) events: Vec<SourceEvent<'a>>,
     /// The messages that may need a guard, each with its index.
-    pub(in crate::sinks::table::ledger) doubtful: Vec<(usize, &'a Record)>,
+    pub(in crate::ledger) doubtful: Vec<(usize, &'a Record)>,
 }
 
 impl<'a> SourceEvents<'a> {
     /// Reads messages, each with whether it is a delete, as long as they fit one transaction. That
     /// is at least the first message. A truncate stays alone, so that it can be compared with the
     /// stored entries.
-    pub(in crate::sinks::table::ledger) fn read(
-        messages: impl Iterator<Item = (&'a Record, bool)>,
-    ) -> Self {
+    pub(in crate::ledger) fn read(messages: impl Iterator<Item = (&'a Record, bool)>) -> Self {
         let mut read = Self::default();
         for (record, is_delete) in messages {
             if record.is_truncate() {
@@ -84,9 +83,7 @@ impl<'a> SourceEvents<'a> {
     }
 
     /// Reads messages for a table whose columns are all configured.
-    pub(in crate::sinks::table::ledger) fn without_shapes(
-        messages: impl Iterator<Item = &'a Record>,
-    ) -> Self {
+    pub(in crate::ledger) fn without_shapes(messages: impl Iterator<Item = &'a Record>) -> Self {
         let messages = messages.enumerate();
         Self {
             doubtful: messages.filter(|(_, record)| is_doubtful(record)).collect(),
@@ -96,7 +93,7 @@ impl<'a> SourceEvents<'a> {
 
     /// Returns the shape of an event that has a value for each column. Its statements need every
     /// privilege that any event can need.
-    pub(in crate::sinks::table::ledger) fn for_all_columns(
+    pub(in crate::ledger) fn for_all_columns(
         table: &TableSchema,
         configured: &TableLayout,
     ) -> Self {

@@ -4,19 +4,20 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use jetsink_base::json;
+use jetsink_base::value::DataType;
+use jetsink_disposition::{Fault, Refusal};
+use jetsink_message::record::{Change, Doubt, Record};
+use jetsink_sinks_sql_text::Grammar;
+
 use super::mapping::{Misfit, column_of_field};
-use crate::base::json;
-use crate::base::value::DataType;
-use crate::disposition::{Fault, Refusal};
-use crate::message::record::{Change, Doubt, Record};
-use crate::sinks::table::layout::{ColumnSource, LayoutColumn};
-use crate::sinks::table::ledger::connection::FailureCause;
-use crate::sinks::table::ledger::parameters::StatementProgram;
-use crate::sinks::table::ledger::statements::Statement;
-use crate::sinks::table::ledger::target::TargetTable;
-use crate::sinks::table::rows::DebeziumRow;
-use crate::sinks::table::sql_text::Grammar;
-use crate::sinks::table::{ColumnType, ColumnValue, TableColumn, TableLayout, quoted};
+use crate::layout::{ColumnSource, LayoutColumn};
+use crate::ledger::connection::FailureCause;
+use crate::ledger::parameters::StatementProgram;
+use crate::ledger::statements::Statement;
+use crate::ledger::target::TargetTable;
+use crate::rows::DebeziumRow;
+use crate::{ColumnType, ColumnValue, TableColumn, TableLayout, quoted};
 
 /// Each transaction prepares its guards anew, so one guard too many ends it.
 const MAX_GUARDS: usize = 16;
@@ -40,20 +41,20 @@ const ELEMENTS_WITH_PLACEHOLDER: [&str; 11] = [
 const FULL_IDENTITY: &str = "run ALTER TABLE ... REPLICA IDENTITY FULL at the source";
 
 /// The guards of one transaction.
-pub(in crate::sinks::table::ledger) struct EventGuards {
+pub(in crate::ledger) struct EventGuards {
     guards: Vec<(Suspicion, StatementProgram)>,
     /// By the index of a message, the index of its guard.
     of_messages: BTreeMap<usize, usize>,
     /// The positions of the key's columns among the configured columns.
     key_positions: Vec<usize>,
     /// The index of the first message whose guard does not fit this transaction.
-    pub(in crate::sinks::table::ledger) message_limit: Option<usize>,
+    pub(in crate::ledger) message_limit: Option<usize>,
 }
 
 /// The guard of one message, and the values of its parameters.
-pub(in crate::sinks::table::ledger) struct BoundGuard<'a> {
-    pub(in crate::sinks::table::ledger) program: &'a StatementProgram,
-    pub(in crate::sinks::table::ledger) values: Vec<ColumnValue<'a>>,
+pub(in crate::ledger) struct BoundGuard<'a> {
+    pub(in crate::ledger) program: &'a StatementProgram,
+    pub(in crate::ledger) values: Vec<ColumnValue<'a>>,
 }
 
 /// What a doubt means for this table.
@@ -66,7 +67,7 @@ pub(super) enum Suspicion {
 }
 
 impl EventGuards {
-    pub(in crate::sinks::table::ledger) const fn none() -> Self {
+    pub(in crate::ledger) const fn none() -> Self {
         Self {
             guards: Vec::new(),
             of_messages: BTreeMap::new(),
@@ -77,7 +78,7 @@ impl EventGuards {
 
     /// Plans the guards of these messages, each of which has its index in the transaction. `program`
     /// chooses the conversions for some statements.
-    pub(in crate::sinks::table::ledger) fn new(
+    pub(in crate::ledger) fn new(
         doubtful: &[(usize, &Record)],
         table: &TargetTable,
         layout: &TableLayout,
@@ -118,15 +119,13 @@ impl EventGuards {
     }
 
     /// Returns the programs in the order in which they were made.
-    pub(in crate::sinks::table::ledger) fn programs(
-        &self,
-    ) -> impl Iterator<Item = &StatementProgram> {
+    pub(in crate::ledger) fn programs(&self) -> impl Iterator<Item = &StatementProgram> {
         self.guards.iter().map(|(_, program)| program)
     }
 
     /// Returns the guard of the message that has this index, if it needs one. `configured` has the
     /// values of its configured columns.
-    pub(in crate::sinks::table::ledger) fn bind<'a>(
+    pub(in crate::ledger) fn bind<'a>(
         &'a self,
         index: usize,
         record: &'a Record,

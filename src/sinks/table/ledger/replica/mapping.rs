@@ -1,16 +1,17 @@
 //! Finds the column of each field of an event, for the setting `follow_source`. The names and the
 //! options are those that `jetsink init` proposes for an existing table.
 
+use jetsink_base::value::{ColumnOptions, DataType};
+use jetsink_disposition::{Fault, Refusal};
+use jetsink_message::proposal::names::columns_of_fields;
+use jetsink_message::record::{FieldName, unavailable};
+use jetsink_sinks_contract::sql::catalog::ColumnContent;
+
 use super::events::{EventShape, FieldKind};
-use crate::base::value::DataType;
-use crate::disposition::{Fault, Refusal};
-use crate::message::proposal::names::columns_of_fields;
-use crate::message::record::{FieldName, unavailable};
-use crate::sinks::table::catalog::ColumnContent;
-use crate::sinks::table::layout::{ColumnSource, LayoutColumn};
-use crate::sinks::table::ledger::connection::FailureCause;
-use crate::sinks::table::ledger::target::TargetTable;
-use crate::sinks::table::{ColumnOptions, TableColumn, TableLayout};
+use crate::layout::{ColumnSource, LayoutColumn};
+use crate::ledger::connection::FailureCause;
+use crate::ledger::target::TargetTable;
+use crate::{TableColumn, TableLayout};
 
 /// An error names at most this many fields.
 const MAX_NAMED_FIELDS: usize = 10;
@@ -21,20 +22,20 @@ const MIGRATION_REMEDY: &str = "run only the schema statements of the source's m
 
 /// How the events of one shape are written.
 #[derive(Debug)]
-pub(in crate::sinks::table::ledger) struct FieldMapping {
+pub(in crate::ledger) struct FieldMapping {
     /// The configured columns, and after them the columns that fields have found by name.
-    pub(in crate::sinks::table::ledger) layout: TableLayout,
+    pub(in crate::ledger) layout: TableLayout,
     /// For each column that a field has found, the index of that field in the event.
-    pub(in crate::sinks::table::ledger) fields: Vec<usize>,
+    pub(in crate::ledger) fields: Vec<usize>,
     /// The positions of the configured columns for which the event has no value.
-    pub(in crate::sinks::table::ledger) omitted: Vec<usize>,
+    pub(in crate::ledger) omitted: Vec<usize>,
     /// Why the event cannot insert its row, if it can only change an existing row.
     pub(super) without_row: Option<Misfit>,
 }
 
 /// Why a message cannot be written into the table as it is now.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::sinks::table::ledger) enum Misfit {
+pub(in crate::ledger) enum Misfit {
     /// The table and its source have different columns. The text says which.
     AwaitsMigration(String),
     Refused(Refusal),
@@ -47,7 +48,7 @@ impl From<Refusal> for Misfit {
 }
 
 impl Misfit {
-    pub(in crate::sinks::table::ledger) fn into_failure(self) -> (Fault, FailureCause) {
+    pub(in crate::ledger) fn into_failure(self) -> (Fault, FailureCause) {
         match self {
             Self::AwaitsMigration(difference) => (
                 Fault::sink_down(format!("{difference}; {MIGRATION_REMEDY}")),
@@ -61,7 +62,7 @@ impl Misfit {
 impl FieldMapping {
     /// Maps the fields of a shape to the columns of the table. The `configured` columns keep their
     /// own values.
-    pub(in crate::sinks::table::ledger) fn new(
+    pub(in crate::ledger) fn new(
         shape: &EventShape,
         table: &TargetTable,
         configured: &TableLayout,
@@ -85,9 +86,7 @@ impl FieldMapping {
     }
 
     /// Returns how the event fails if its row is missing, unless it can insert that row.
-    pub(in crate::sinks::table::ledger) fn failure_without_row(
-        &self,
-    ) -> Option<(Fault, FailureCause)> {
+    pub(in crate::ledger) fn failure_without_row(&self) -> Option<(Fault, FailureCause)> {
         Some(match self.without_row.clone()? {
             Misfit::Refused(refusal) => (Fault::Refused(refusal), FailureCause::MissingRow),
             unfilled @ Misfit::AwaitsMigration(_) => unfilled.into_failure(),

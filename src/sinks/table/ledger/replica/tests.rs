@@ -1,9 +1,10 @@
+use jetsink_sinks_sql_text::Grammar;
+
 use super::events::{EventShape, FieldKind};
 use super::values::hstore_text;
 use super::*;
-use crate::sinks::table::ledger::target::TargetTable;
-use crate::sinks::table::sql_text::Grammar;
-use crate::sinks::table::{ColumnType, TableColumn, TableLayout, TableSchema};
+use crate::ledger::target::TargetTable;
+use crate::{ColumnType, TableColumn, TableLayout, TableSchema};
 
 /// Maps fields to columns. A field that ends with `?` is unchanged. A column that ends with `!`
 /// needs a value, and the column `twice` is computed. `overrides` are further lines of the settings.

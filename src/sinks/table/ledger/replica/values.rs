@@ -1,19 +1,19 @@
 //! Restores the values of a replica that the decoded row of an event cannot express. Expressions
 //! and other sinks read that row, so its spelling must stay.
 
+use jetsink_base::json::{self, Members};
+use jetsink_base::value::DataType;
+use jetsink_disposition::Refusal;
+use jetsink_message::record::{Change, SpecialNull};
+use jetsink_sinks_contract::sql::catalog::SpecialType;
 use serde::de::IgnoredAny;
 
-use crate::base::json::{self, Members};
-use crate::base::value::DataType;
-use crate::disposition::Refusal;
-use crate::message::record::{Change, SpecialNull};
-use crate::sinks::table::catalog::SpecialType;
-use crate::sinks::table::ledger::Parameter;
-use crate::sinks::table::{ColumnType, ColumnValue};
+use crate::ledger::Parameter;
+use crate::{ColumnType, ColumnValue};
 
 /// Returns whether [`source_value`] can have a result for this parameter. A key keeps its spelling,
 /// because the ledger has its hash.
-pub(in crate::sinks::table::ledger) fn may_need_restoring(parameter: &Parameter) -> bool {
+pub(in crate::ledger) fn may_need_restoring(parameter: &Parameter) -> bool {
     !parameter.is_key
         && (parameter.value_type == ColumnType::Json
             || SpecialType::of(&parameter.column.type_name).is_some())
@@ -24,7 +24,7 @@ pub(in crate::sinks::table::ledger) fn may_need_restoring(parameter: &Parameter)
 ///
 /// # Errors
 /// The column would misread the value.
-pub(in crate::sinks::table::ledger) fn source_value<'a>(
+pub(in crate::ledger) fn source_value<'a>(
     parameter: &Parameter,
     change: &Change,
     field: &str,

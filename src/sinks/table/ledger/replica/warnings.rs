@@ -3,15 +3,16 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use jetsink_delivery::SinkNotice;
+use jetsink_message::record::{ChangeKind, Record};
+
 use super::mapping::named;
-use crate::delivery::SinkNotice;
-use crate::message::record::{ChangeKind, Record};
-use crate::sinks::table::ledger::session::LedgerContext;
-use crate::sinks::table::ledger::target::TargetTable;
+use crate::ledger::session::LedgerContext;
+use crate::ledger::target::TargetTable;
 
 /// Remembers what has been said, so that the log repeats no warning.
 #[derive(Debug, Default)]
-pub(in crate::sinks::table::ledger) struct ReplicaWarnings {
+pub(in crate::ledger) struct ReplicaWarnings {
     /// The snapshot whose rows are arriving has its warning.
     has_reported_snapshot: AtomicBool,
 }
@@ -19,7 +20,7 @@ pub(in crate::sinks::table::ledger) struct ReplicaWarnings {
 impl ReplicaWarnings {
     /// Examines the messages of a committed transaction. `replacing_row` is the sequence of the
     /// first snapshot row that has replaced an older entry.
-    pub(in crate::sinks::table::ledger) fn note_commit<'a>(
+    pub(in crate::ledger) fn note_commit<'a>(
         &self,
         context: &LedgerContext,
         table: &TargetTable,
@@ -39,7 +40,7 @@ impl ReplicaWarnings {
 }
 
 /// Warns that a migration has filled these columns of the existing rows with the copy's own values.
-pub(in crate::sinks::table::ledger) fn warn_of_own_defaults(
+pub(in crate::ledger) fn warn_of_own_defaults(
     context: &LedgerContext,
     table: &TargetTable,
     columns: &[&str],

@@ -4,8 +4,8 @@ use std::borrow::Cow;
 
 use ciborium_ll::{Decoder, Error, Header, simple};
 
-use crate::stages::transform::decode::error::DecodeCause;
-use crate::stages::transform::decode::reader::ByteCursor;
+use crate::transform::decode::error::DecodeCause;
+use crate::transform::decode::reader::ByteCursor;
 
 /// Ends an item of indefinite length.
 const BREAK: u8 = 0xff;

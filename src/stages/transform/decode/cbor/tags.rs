@@ -4,10 +4,10 @@
 use uuid::Uuid;
 
 use super::item::{self, CborItem};
-use crate::stages::transform::decode::error::DecodeCause;
-use crate::stages::transform::decode::reader::ByteCursor;
-use crate::stages::transform::decode::time::{self, NANOS_PER_SECOND};
-use crate::stages::transform::decode::writer::BoundedJsonWriter;
+use crate::transform::decode::error::DecodeCause;
+use crate::transform::decode::reader::ByteCursor;
+use crate::transform::decode::time::{self, NANOS_PER_SECOND};
+use crate::transform::decode::writer::BoundedJsonWriter;
 
 const TIME_TEXT: u64 = 0;
 const EPOCH_TIME: u64 = 1;

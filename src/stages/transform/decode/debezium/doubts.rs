@@ -1,10 +1,11 @@
 //! Finds the values of an event that PostgreSQL's log may not have had, so that Debezium has made
 //! them up (docs/reference/replica.md#long-values).
 
+use jetsink_base::json::Members;
+use jetsink_message::record::Doubt;
+
 use super::members;
 use super::schema::ConnectSchema;
-use crate::base::json::Members;
-use crate::message::record::Doubt;
 
 /// What Debezium sends for an absent value of a column without a default. `AA==` is a decimal.
 const ZEROS: [&str; 8] = [

@@ -1,15 +1,16 @@
 //! Tells Debezium's row changes from its heartbeats and other metadata, so that
 //! `jetsink init --table '*'` knows which subjects stand for tables.
 
+use jetsink_base::json;
+
 use super::members;
-use crate::base::json;
 
 /// How many digits of a `FLOAT` a snapshot of MySQL keeps.
 const SNAPSHOT_DIGITS: usize = 6;
 
 /// The kind of messages that Debezium publishes on a subject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum DebeziumKind {
+pub enum DebeziumKind {
     /// The changes of one table.
     Changes { has_schema: bool },
     /// Messages that belong to no table, with a description for the user, such as `heartbeats`.
@@ -19,7 +20,7 @@ pub(crate) enum DebeziumKind {
 impl DebeziumKind {
     /// Classifies a message by its fields and its subject. Returns `None` for a tombstone (the
     /// empty message after a delete), and for a message that is not from Debezium.
-    pub(crate) fn of(subject: &str, body: &[u8]) -> Option<Self> {
+    pub fn of(subject: &str, body: &[u8]) -> Option<Self> {
         let text = json::strict(body)?;
         let (has_schema, event) = without_schema(text);
         let field = |name: &str| {
@@ -52,24 +53,24 @@ impl DebeziumKind {
 
 /// How Debezium has produced a message. Other messages have the default.
 #[derive(Debug, Default)]
-pub(crate) struct DebeziumOrigin {
+pub struct DebeziumOrigin {
     /// The schema of the source table, such as `public`.
-    pub(crate) schema: Option<String>,
+    pub schema: Option<String>,
     /// The source is MySQL or MariaDB.
-    pub(crate) is_mysql: bool,
+    pub is_mysql: bool,
     /// The columns of such a source whose type is `FLOAT` without a scale, and whose value in this
     /// event needs all the digits that a snapshot keeps.
-    pub(crate) mysql_floats: Vec<String>,
-    pub(crate) is_snapshot: bool,
+    pub mysql_floats: Vec<String>,
+    pub is_snapshot: bool,
     /// `ExtractNewRecordState` has replaced the event by its row and [`Self::DELETED_FIELD`].
-    pub(crate) is_flattened: bool,
+    pub is_flattened: bool,
 }
 
 impl DebeziumOrigin {
-    pub(crate) const DELETED_FIELD: &str = "__deleted";
+    pub const DELETED_FIELD: &str = "__deleted";
 
     /// Returns `None` for a tombstone, and for any other body that is not a JSON object.
-    pub(crate) fn of(body: &[u8]) -> Option<Self> {
+    pub fn of(body: &[u8]) -> Option<Self> {
         let message = json::strict(body)?;
         let (_, event) = without_schema(message);
         let [operation, source, deleted] = members(event, ["op", "source", Self::DELETED_FIELD]);

@@ -15,20 +15,21 @@ mod tests;
 
 use std::borrow::Cow;
 
-pub(crate) use self::kind::{DebeziumKind, DebeziumOrigin};
+use jetsink_base::json::{self, Members};
+use jetsink_message::record::{Change, ChangeKind, FieldName, SpecialNull, Spelling, unavailable};
+
+pub use self::kind::{DebeziumKind, DebeziumOrigin};
 use self::schema::{ConnectLogicalType, ConnectSchema};
 use super::error::DecodeCause;
 use super::writer::BoundedJsonWriter;
-use crate::base::json::{self, Members};
-use crate::message::record::{Change, ChangeKind, FieldName, SpecialNull, Spelling, unavailable};
 
 /// The events that only a replica with `follow_source` can apply. Without its flag, such an event
 /// is an error.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct ReplicaEvents {
+pub struct ReplicaEvents {
     /// An update with the placeholder for an unchanged long value.
-    pub(crate) placeholders: bool,
-    pub(crate) truncates: bool,
+    pub placeholders: bool,
+    pub truncates: bool,
 }
 
 /// A message on a subject of Debezium.

@@ -4,10 +4,9 @@
 
 use std::collections::BTreeMap;
 
+use jetsink_base::json::Members;
+use jetsink_base::value::DataType;
 use serde::Deserialize;
-
-use crate::base::json::Members;
-use crate::base::value::DataType;
 
 const NANOSECOND: i128 = 1;
 const MICROSECOND: i128 = 1_000;

@@ -3,10 +3,11 @@
 
 use std::borrow::Cow;
 
+use jetsink_base::json::{self, Members};
+
 use super::schema::{ConnectLogicalType, ConnectSchema};
 use super::{ColumnValueError, decimal, members};
-use crate::base::json::{self, Members};
-use crate::stages::transform::decode::time::{NANOS_PER_SECOND, fraction, rfc3339};
+use crate::transform::decode::time::{NANOS_PER_SECOND, fraction, rfc3339};
 
 const SECONDS_PER_DAY: i64 = 86_400;
 

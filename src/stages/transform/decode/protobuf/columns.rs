@@ -1,12 +1,12 @@
 //! Maps the fields of a Protobuf schema to column types, for proposing a table. Each type holds
 //! every value that the field can have after its conversion to JSON.
 
+use jetsink_base::value::{DataType, Digits};
+use jetsink_message::proposal::declared::Declared;
 use prost_reflect::{Kind, MessageDescriptor};
 
 use super::paths::FieldShape;
 use super::well_known::WellKnown;
-use crate::base::value::{DataType, Digits};
-use crate::message::proposal::declared::Declared;
 
 /// Returns the column type of a field, or the types of its fields if it is a message. Messages that
 /// are nested more than `depth` levels deep get the type JSON, which also ends a recursive schema.

@@ -14,10 +14,10 @@ use super::index::{OccurrenceIndex, OccurrenceRange};
 use super::scalar::{self, KeyScalar};
 use super::well_known::WellKnown;
 use super::wire::{WireValue, read_field};
-use crate::stages::transform::decode::Decoded;
-use crate::stages::transform::decode::error::{DecodeCause, DecodeFailure};
-use crate::stages::transform::decode::reader::ByteCursor;
-use crate::stages::transform::decode::writer::BoundedJsonWriter;
+use crate::transform::decode::Decoded;
+use crate::transform::decode::error::{DecodeCause, DecodeFailure};
+use crate::transform::decode::reader::ByteCursor;
+use crate::transform::decode::writer::BoundedJsonWriter;
 
 /// The fields of an entry of a map.
 const KEY: u32 = 1;

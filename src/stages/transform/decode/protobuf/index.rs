@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 
-use crate::stages::transform::decode::error::DecodeCause;
+use crate::transform::decode::error::DecodeCause;
 
 /// A stack: the occurrences of a nested message lie above those of its parent.
 pub(super) struct OccurrenceIndex {

@@ -16,16 +16,16 @@ mod wire;
 
 use std::fmt;
 
+use jetsink_base::text::counted;
+use jetsink_message::proposal::declared::Declared;
+use jetsink_message::record::{PathStep, ValueType};
 use prost_reflect::MessageDescriptor;
 
 use self::converter::ProtobufConverter;
-pub(crate) use self::paths::NotInSchema;
+pub use self::paths::NotInSchema;
 pub(crate) use self::schema::SchemaError;
 use super::error::DecodeFailure;
 use super::{Decoded, ProtobufSettings};
-use crate::base::text::counted;
-use crate::message::proposal::declared::Declared;
-use crate::message::record::{PathStep, ValueType};
 
 /// The Protobuf message type with which a rule decodes its payloads.
 #[derive(Clone)]

@@ -1,15 +1,15 @@
 //! Looks up a field path, such as `payload.items[0].sku`, in a Protobuf schema. This finds misspelt
 //! paths, and the type that a value will have in the decoded JSON, without any message.
 
+use jetsink_base::text::nearest;
+use jetsink_message::record::{PathStep, ValueType};
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 
 use super::well_known::WellKnown;
-use crate::base::text::nearest;
-use crate::message::record::{PathStep, ValueType};
 
 /// The error for a path that the schema does not have.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct NotInSchema {
+pub struct NotInSchema {
     /// A field with a similar name, at the step that fails.
     pub(crate) nearest: Option<String>,
 }

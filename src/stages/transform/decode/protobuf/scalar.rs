@@ -3,9 +3,9 @@
 use prost_reflect::{EnumDescriptor, Kind};
 
 use super::wire::{WireValue, read_varint};
-use crate::stages::transform::decode::error::DecodeCause;
-use crate::stages::transform::decode::reader::ByteCursor;
-use crate::stages::transform::decode::writer::{BoundedJsonWriter, name_of_non_finite};
+use crate::transform::decode::error::DecodeCause;
+use crate::transform::decode::reader::ByteCursor;
+use crate::transform::decode::writer::{BoundedJsonWriter, name_of_non_finite};
 
 /// A boolean, an integer or a string: the scalar types that can also be the key of a map.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -2,14 +2,14 @@
 
 use std::path::{Path, PathBuf};
 
+use jetsink_base::input::{Input, InputError};
+use jetsink_base::text;
 use prost_reflect::prost::Message;
 use prost_reflect::prost_types::FileDescriptorSet;
 use prost_reflect::{DescriptorPool, MessageDescriptor};
 
 use super::sources;
-use crate::base::input::{Input, InputError};
-use crate::base::text;
-use crate::stages::transform::decode::ProtobufSettings;
+use crate::transform::decode::ProtobufSettings;
 
 /// The size limit of a descriptor set or a `.proto` file.
 pub(super) const MAX_FILE_BYTES: u64 = 16 << 20;

@@ -2,12 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
+use jetsink_base::input::{Input, expand_home};
 use prost_reflect::DescriptorPool;
 use protox::file::{ChainFileResolver, File, FileResolver, GoogleFileResolver};
 use protox::{Compiler, Error};
 
 use super::schema::{MAX_FILE_BYTES, NO_EDITIONS, SchemaError};
-use crate::base::input::{Input, expand_home};
 
 /// Compiles `files` and their imports, and returns the descriptors of all their types.
 pub(super) fn compile(

@@ -10,8 +10,8 @@ use super::converter::ProtobufConverter;
 use super::index::OccurrenceRange;
 use super::scalar::KeyScalar;
 use super::wire::WireValue;
-use crate::stages::transform::decode::error::DecodeCause;
-use crate::stages::transform::decode::time;
+use crate::transform::decode::error::DecodeCause;
+use crate::transform::decode::time;
 
 #[derive(Clone, Copy)]
 pub(super) enum WellKnown {

@@ -1,8 +1,9 @@
 //! The wire format of Protobuf: fields with a number and a value whose type the schema gives.
 
-use crate::base::json::MAX_DEPTH;
-use crate::stages::transform::decode::error::DecodeCause;
-use crate::stages::transform::decode::reader::ByteCursor;
+use jetsink_base::json::MAX_DEPTH;
+
+use crate::transform::decode::error::DecodeCause;
+use crate::transform::decode::reader::ByteCursor;
 
 const VARINT: u64 = 0;
 const FIXED_64: u64 = 1;

@@ -4,7 +4,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 
 use super::{LIMIT, decoder, outcome};
-use crate::stages::transform::decode::Encoding;
+use crate::transform::decode::Encoding;
 
 fn gzip(body: &[u8]) -> Vec<u8> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());

@@ -1,8 +1,9 @@
 //! MessagePack and CBOR: what JSON cannot express, and what producers seldom write.
 
+use jetsink_base::json::{MAX_DEPTH, strict};
+
 use super::{LIMIT, decoder, outcome};
-use crate::base::json::{MAX_DEPTH, strict};
-use crate::stages::transform::decode::Encoding;
+use crate::transform::decode::Encoding;
 
 fn assert_errors(encoding: Encoding, cases: &[(&[u8], &str)]) {
     for (body, expected) in cases {

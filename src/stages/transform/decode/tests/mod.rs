@@ -14,7 +14,7 @@ const LIMIT: usize = 1 << 20;
 /// A file in tests/decoding.
 fn fixture(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR"))
-        .join("tests/decoding")
+        .join("../../tests/decoding")
         .join(name)
 }
 

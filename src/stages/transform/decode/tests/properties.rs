@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 
+use jetsink_base::json::strict;
 use proptest::collection::vec;
 use proptest::prelude::{Strategy, any, prop_assert, prop_assert_eq, prop_oneof};
 use proptest::sample::Index;
@@ -11,8 +12,7 @@ use serde_json::Value;
 
 use super::vectors::Vector;
 use super::{LIMIT, fixture};
-use crate::base::json::strict;
-use crate::stages::transform::decode::Encoding;
+use crate::transform::decode::Encoding;
 
 #[derive(Clone, Debug)]
 enum Damage {

@@ -3,7 +3,7 @@
 use prost_reflect::prost::encode_length_delimiter;
 
 use super::{outcome, protobuf_decoder};
-use crate::stages::transform::decode::UnknownFields;
+use crate::transform::decode::UnknownFields;
 
 /// A field with a length. Its number is below 16.
 fn delimited(number: u8, content: &[u8]) -> Vec<u8> {

@@ -7,7 +7,7 @@ use prost_reflect::prost_types::FileDescriptorSet;
 use tempfile::TempDir;
 
 use super::{LIMIT, fixture, open, outcome};
-use crate::stages::transform::decode::{Encoding, ProtobufSettings};
+use crate::transform::decode::{Encoding, ProtobufSettings};
 
 const EVENT: &str = "// Größe\nsyntax = \"proto3\";\npackage app;\nimport \"common/id.proto\";\n\
                      message Event {\n\tId id = 1; // the key\n}";

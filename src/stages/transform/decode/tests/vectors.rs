@@ -4,7 +4,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use serde::Deserialize;
 
 use super::{LIMIT, descriptor_set, fixture, open, outcome};
-use crate::stages::transform::decode::{DecodeError, Encoding, PayloadDecoder, ProtobufSettings};
+use crate::transform::decode::{DecodeError, Encoding, PayloadDecoder, ProtobufSettings};
 
 #[derive(Deserialize)]
 pub(super) struct Vector {

@@ -1,7 +1,8 @@
 //! Who gets a response.
 
+use jetsink_harness::{Rig, dlq};
+
 use super::fixture::{Console, count, store_letters};
-use crate::support::{Rig, dlq};
 
 #[tokio::test]
 async fn without_the_token_or_from_elsewhere_nothing_is_shown_or_changed() {

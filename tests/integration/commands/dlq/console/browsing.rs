@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use jetsink::base::reason::{ReasonCode, Stage};
-use jetsink::dead_letter::Format;
-use jetsink::testing::builders::envelope;
+use jetsink_base::reason::{ReasonCode, Stage};
+use jetsink_dead_letter::Format;
+use jetsink_harness::{Browser, Endpoint, Rig, RigPlan, letter, number_from_env, records, within};
+use jetsink_message::envelope::builder::envelope;
 use serde_json::json;
 
 use super::fixture::{Console, configure, count, store_letters};
-use crate::support::{Browser, Endpoint, Rig, RigPlan, letter, number_from_env, records, within};
 
 const PEAK_KIB: u64 = 128 << 10;
 

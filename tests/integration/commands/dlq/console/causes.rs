@@ -2,9 +2,9 @@
 //! daemon.
 
 use async_nats::HeaderMap;
+use jetsink_harness::{Daemon, RigPlan, Settings, jetsink, records};
 
 use super::fixture::{Console, configure, count};
-use crate::support::{Daemon, RigPlan, Settings, jetsink, records};
 
 const SCHEMA: &str =
     r#"{"properties":{"items":{"items":{"properties":{"n":{"type":"integer"}}}}}}"#;

@@ -1,12 +1,12 @@
 //! A confirmation acts once, on the dead letters of its preview.
 
-use jetsink::base::reason::{ReasonCode, Stage};
-use jetsink::dead_letter::Format;
-use jetsink::testing::builders::envelope;
+use jetsink_base::reason::{ReasonCode, Stage};
+use jetsink_dead_letter::Format;
+use jetsink_harness::{Rig, RigPlan, ensure, eventually, letter};
+use jetsink_message::envelope::builder::envelope;
 use serde_json::{Value, json};
 
 use super::fixture::{Console, count, store_letters};
-use crate::support::{Rig, RigPlan, ensure, eventually, letter};
 
 #[tokio::test]
 async fn a_confirmation_takes_the_letters_of_its_preview_once() {

@@ -1,7 +1,8 @@
 //! From the list to a corrected message, in a browser.
 
+use jetsink_harness::{Browser, Rig};
+
 use super::fixture::{Console, configure};
-use crate::support::{Browser, Rig};
 
 #[tokio::test]
 async fn a_letter_is_reached_by_keys_edited_and_sent_to_another_subject() {

@@ -1,8 +1,9 @@
 //! The console and dead letters with an encrypted body.
 
+use jetsink_harness::{Daemon, Rig, Settings, ensure, eventually};
+
 use super::fixture::{Console, configure, count};
 use crate::encryption::{CANARY, Keys, assert_hidden, body};
-use crate::support::{Daemon, Rig, Settings, ensure, eventually};
 
 #[tokio::test]
 async fn only_a_console_with_the_key_shows_and_redrives_the_body() {

@@ -3,16 +3,15 @@
 use std::ops::RangeInclusive;
 use std::process::Output;
 
-use jetsink::base::reason::{ReasonCode, Stage};
-use jetsink::dead_letter::Format;
-use jetsink::testing::builders::envelope;
+use jetsink_base::reason::{ReasonCode, Stage};
+use jetsink_dead_letter::Format;
+use jetsink_harness::{DEADLINE, Rig, Settings, eventually, letter, start_dlq};
+use jetsink_message::envelope::builder::envelope;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 use tokio::process::Child;
 use tokio::time::timeout;
-
-use crate::support::{DEADLINE, Rig, Settings, eventually, letter, start_dlq};
 
 pub(crate) struct Console {
     child: Child,

@@ -5,12 +5,12 @@ use std::path::PathBuf;
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
+use jetsink_harness::{Daemon, Endpoint, Rig, ensure, eventually, records};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::fixture::{Console, count, store_letters};
 use crate::commands::folder::run_in;
-use crate::support::{Daemon, Endpoint, Rig, ensure, eventually, records};
 
 const PIPELINES: [&str; 3] = ["files", "table", "webhook"];
 const ORDERS: u64 = 12;

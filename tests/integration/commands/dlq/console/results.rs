@@ -1,8 +1,9 @@
 //! What a redrive of the console leaves in a database, and what it says of a lost server.
 
+use jetsink_harness::servers::Postgres;
+use jetsink_harness::{Rig, Settings, ensure, eventually};
+
 use super::fixture::{Console, configure, count, store_letters};
-use crate::servers::Postgres;
-use crate::support::{Rig, Settings, ensure, eventually};
 
 #[tokio::test]
 async fn a_redrive_into_postgres_stores_what_the_table_accepts_and_keeps_the_rest() {

@@ -1,12 +1,12 @@
 //! The console acts on the dead letters that the operator has chosen, and keeps the filter.
 
-use jetsink::base::reason::{ReasonCode, Stage};
-use jetsink::dead_letter::Format;
-use jetsink::testing::builders::envelope;
+use jetsink_base::reason::{ReasonCode, Stage};
+use jetsink_dead_letter::Format;
+use jetsink_harness::{Browser, Rig, letter};
+use jetsink_message::envelope::builder::envelope;
 use serde_json::{Value, json};
 
 use super::fixture::{Console, store_letters};
-use crate::support::{Browser, Rig, letter};
 
 /// The list, once its survey has ended.
 const LIST: &str = "main:not(:has(progress)) #list";

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
+use jetsink_harness::servers::Mosquitto;
+use jetsink_harness::shell::{Shell, assert_ended};
+use jetsink_harness::{Endpoint, ServerKind, Subscriber};
 use serde_json::json;
 
 use super::support::{RUN, accepting, accepting_by_variable, refused, succeeds, unset};
-use crate::servers::Mosquitto;
-use crate::support::shell::{Shell, assert_ended};
-use crate::support::{Endpoint, ServerKind, Subscriber};
 
 const GONE: [&str; 3] = ["deleted", "expired", "purged"];
 

@@ -1,5 +1,7 @@
 //! What the commands other than `run` do with a pipeline that loses something of its record.
 
+use jetsink_harness::ServerKind;
+use jetsink_harness::shell::assert_ended;
 use serde_json::{Value, json};
 
 use super::support::{
@@ -7,8 +9,6 @@ use super::support::{
     init, order, pipeline, printed, record, refused, select, shell_with_orders, stored, succeeds,
     unset,
 };
-use crate::support::ServerKind;
-use crate::support::shell::assert_ended;
 
 const LOST: &str = "mask_lost";
 
@@ -165,7 +165,7 @@ async fn the_printed_removal_leaves_only_dead_letters_and_a_shared_advisory_stre
         json["record"].to_string().len(),
         record(&shell, "d").await.len()
     );
-    let nats = crate::support::tool("nats");
+    let nats = jetsink_harness::tool("nats");
     for command in json["removal"]["commands"].as_array().unwrap() {
         let command = command.as_str().unwrap();
         assert!(shown.contains(command), "{shown}");

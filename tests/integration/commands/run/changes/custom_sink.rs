@@ -2,8 +2,8 @@
 
 use std::fs;
 
-use crate::support::shell::assert_ended;
-use crate::support::{Jetsink, RigPlan};
+use jetsink_harness::shell::assert_ended;
+use jetsink_harness::{Jetsink, RigPlan};
 
 #[tokio::test]
 async fn a_changed_copy_and_a_second_durable_are_refused_but_an_equal_copy_runs() {

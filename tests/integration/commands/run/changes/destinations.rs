@@ -4,6 +4,8 @@ use std::fs;
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
+use jetsink_harness::shell::Shell;
+use jetsink_harness::{Endpoint, ServerKind, Tmpfs, ensure, eventually, sequences};
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 
@@ -11,8 +13,6 @@ use super::support::{
     FILE, RUN, Service, TO_TABLE, accepting, concurrently, edit, execute, goes_on, init, order,
     pipeline, received, refused, select, set, shell_with_orders, stored, succeeds, unset,
 };
-use crate::support::shell::Shell;
-use crate::support::{Endpoint, ServerKind, Tmpfs, ensure, eventually, sequences};
 
 /// `here` has stored the first order in `a.db`, and `there` is the same run in the directory `other`.
 async fn try_other_directory(shell: &Shell, here: &str, there: &str) {

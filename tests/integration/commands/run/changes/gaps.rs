@@ -1,13 +1,13 @@
 //! Rules that hide or encrypt must cover all subjects of their pipeline.
 
+use jetsink_harness::ServerKind;
+use jetsink_harness::shell::{Shell, assert_ended};
 use serde_json::{Value, json};
 
 use super::support::{
     EMAIL, MASKED, RUN, Service, TO_TABLE, accepting, concurrently, emails, init, order, refused,
     set, shell_with_orders, shell_with_stream, stored, succeeds, token,
 };
-use crate::support::ServerKind;
-use crate::support::shell::{Shell, assert_ended};
 
 const UNMASKED: &str = "subjects_unmasked";
 const MASKS_EU: &str = "{ subject = 'orders.eu', mask = ['payload.email'] }";

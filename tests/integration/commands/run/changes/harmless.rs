@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use jetsink_harness::shell::Shell;
+use jetsink_harness::{Daemon, Endpoint, RigPlan, ServerKind, on_both};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -9,8 +11,6 @@ use super::support::{
     EMAIL, FILE, MASK, MASKED, RUN, TO_TABLE, assert_quiet, durable_in, emails, goes_on, init,
     order, pipeline, record, records, select, set, shell_with_orders, stored, succeeds, unset,
 };
-use crate::support::shell::Shell;
-use crate::support::{Daemon, Endpoint, RigPlan, ServerKind, on_both};
 
 #[tokio::test]
 async fn a_moved_file_and_an_added_column_go_on_with_each_server() {

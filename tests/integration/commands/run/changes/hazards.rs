@@ -2,11 +2,12 @@
 
 use std::fs;
 
+use jetsink_harness::ServerKind;
+use jetsink_harness::servers::{Bucket, Mysql};
+use jetsink_harness::shell::{Shell, assert_ended};
+
 use super::support::{RUN, accepting, refused, succeeds};
 use crate::guides::table_recipes::database::Database;
-use crate::servers::{Bucket, Mysql};
-use crate::support::ServerKind;
-use crate::support::shell::{Shell, assert_ended};
 
 const CREATED: &str = "created datetime DEFAULT CURRENT_TIMESTAMP";
 const SIGNUP: &str = r#"{"id":1,"seen":"2026-03-01T10:00:00Z"}"#;

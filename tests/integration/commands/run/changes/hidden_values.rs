@@ -5,15 +5,15 @@ use std::fs;
 use async_nats::HeaderMap;
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
+use jetsink_harness::servers::IcebergReader;
+use jetsink_harness::shell::{Shell, assert_ended};
+use jetsink_harness::{Endpoint, ServerKind, ensure, eventually};
 use serde_json::{Value, json};
 
 use super::support::{
     EMAIL, FILE, MASK_RULES, MASKED, RUN, Service, TO_TABLE, edit, emails, init, refused, select,
     set, shell_with_orders, succeeds, unset,
 };
-use crate::servers::IcebergReader;
-use crate::support::shell::{Shell, assert_ended};
-use crate::support::{Endpoint, ServerKind, ensure, eventually};
 
 const RULES: &str = r#"--set 'transform.rules=[{mask=["payload.email"]}]'"#;
 const WITHOUT_PAYLOAD: &str = "--set dead_letter.include_payload=false";

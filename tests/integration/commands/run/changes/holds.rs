@@ -4,12 +4,13 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
+use jetsink_harness::shell::Shell;
+use jetsink_harness::{ServerKind, Tmpfs, sequences};
+
 use super::support::{
     RUN, Service, Snapshot, TO_TABLE, accepting, concurrently, execute, goes_on, init, order,
     pipeline, refused, select, set, shell_with_orders, stored, succeeds,
 };
-use crate::support::shell::Shell;
-use crate::support::{ServerKind, Tmpfs, sequences};
 
 const GONE: &str = "destination_gone";
 

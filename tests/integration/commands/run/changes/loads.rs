@@ -1,5 +1,8 @@
 //! `--load-again`. `sinks` tries it at every destination that still has its data.
 
+use jetsink_harness::servers::{Mysql, Postgres};
+use jetsink_harness::shell::{Shell, assert_ended};
+use jetsink_harness::{Endpoint, ServerKind};
 use serde_json::{Value, json};
 
 use super::support::{
@@ -7,9 +10,6 @@ use super::support::{
     order, pipeline, received, record, refused, select, set, shell_with_orders, shell_with_stream,
     stored, succeeds, unset,
 };
-use crate::servers::{Mysql, Postgres};
-use crate::support::shell::{Shell, assert_ended};
-use crate::support::{Endpoint, ServerKind};
 
 const LOAD: &str = "jetsink run --load-again";
 const REPEATS: &str = "load_repeats";

@@ -2,14 +2,14 @@
 
 use std::fs;
 
+use jetsink_harness::shell::{Shell, assert_ended, durable};
+use jetsink_harness::{Endpoint, ServerKind};
 use serde_json::json;
 
 use super::support::{
     FILE, MASK, RUN, Snapshot, concurrently, durable_in, edit, order, printed, received, record,
     select, set, shell_with_orders, shell_with_stream, succeeds,
 };
-use crate::support::shell::{Shell, assert_ended, durable};
-use crate::support::{Endpoint, ServerKind};
 
 const LINE: &str = "jetsink run --stream ORDERS --until-end";
 const KEEPS_POSITION: &str = "To keep the position";

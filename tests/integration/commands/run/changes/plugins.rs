@@ -2,11 +2,11 @@
 
 use std::fs;
 
+use jetsink_harness::ServerKind;
+use jetsink_harness::shell::Shell;
 use serde_json::Value;
 
 use super::support::{RUN, accepting, goes_on, order, refused, shell_with_orders, succeeds};
-use crate::support::ServerKind;
-use crate::support::shell::Shell;
 
 /// A line whose command appends each order to the file `$OUT`.
 fn appending(shell: &Shell) -> String {

@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use jetsink_harness::shell::Shell;
+use jetsink_harness::{ACK_WAIT_NANOS, Endpoint, ServerKind};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -10,8 +12,6 @@ use super::support::{
     emails, goes_on, init, order, received, record, refused, set, shell_with_orders, stored,
     succeeds, unset,
 };
-use crate::support::shell::Shell;
-use crate::support::{ACK_WAIT_NANOS, Endpoint, ServerKind};
 
 /// Creates the durable as another program, or an earlier release, would.
 async fn create_durable(shell: &Shell, description: &str) {

@@ -2,13 +2,14 @@
 
 use std::fs;
 
+use jetsink_harness::shell::Shell;
+use jetsink_harness::{Endpoint, ServerKind, Settings};
+
 use super::support::{
     EMAIL, FILE, MASK, MASK_RULES, MASKED, RUN, TO_TABLE, accepting, concurrently, configure, edit,
     emails, goes_on, init, order, pipeline, refused, select, set, shell_with_orders, succeeds,
     unset,
 };
-use crate::support::shell::Shell;
-use crate::support::{Endpoint, ServerKind, Settings};
 
 const MASKS: &str = "transform.rules = [{ mask = ['payload.email'] }]";
 const SHADOWED: &str =

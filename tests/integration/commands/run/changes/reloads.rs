@@ -4,14 +4,14 @@ use std::fs;
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
+use jetsink_harness::shell::Shell;
+use jetsink_harness::{Endpoint, ServerKind, ensure, eventually, on_both};
 
 use super::support::{
     EMAIL, FILE, MASK, MASK_RULES, MASKED, RUN, Service, TO_TABLE, configure, edit, emails, init,
     order, pipeline, received, record, records, refused, set, shell_with_orders, stored, succeeds,
     unset,
 };
-use crate::support::shell::Shell;
-use crate::support::{Endpoint, ServerKind, ensure, eventually, on_both};
 
 async fn store_order(shell: &Shell) {
     order(shell, "orders.eu").await;

@@ -1,12 +1,13 @@
 //! A new durable that would repeat what another has delivered is refused.
 
+use jetsink_harness::audit::files_below;
+use jetsink_harness::shell::assert_ended;
+use jetsink_harness::{Endpoint, ServerKind};
+
 use super::support::{
     FILE, RUN, accepting, concurrently, configure, edit, execute, goes_on, order, pipeline,
     received, refused, select, shell_with_orders, succeeds, token, word_after,
 };
-use crate::support::audit::files_below;
-use crate::support::shell::assert_ended;
-use crate::support::{Endpoint, ServerKind};
 
 #[tokio::test]
 async fn the_printed_remedy_for_a_changed_line_sends_each_order_once() {

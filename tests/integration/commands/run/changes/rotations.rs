@@ -2,12 +2,13 @@
 
 use std::fs;
 
+use jetsink_harness::shell::{Shell, assert_ended};
+use jetsink_harness::{Endpoint, ServerKind};
+
 use super::support::{
     FILE, RUN, TO_TABLE, edit, goes_on, init, order, received, refused, select, set,
     shell_with_orders, stored, succeeds, unset,
 };
-use crate::support::shell::{Shell, assert_ended};
-use crate::support::{Endpoint, ServerKind};
 
 async fn shell_with_recipients() -> Shell {
     let shell = shell_with_orders(ServerKind::New).await;

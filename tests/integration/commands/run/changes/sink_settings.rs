@@ -1,14 +1,14 @@
 //! A pipeline that would lose a delete rule, a column or another setting of its sink is refused.
 
+use jetsink_harness::servers::Mosquitto;
+use jetsink_harness::shell::{Shell, assert_ended};
+use jetsink_harness::{Endpoint, MqttClient, ServerKind};
 use serde_json::json;
 
 use super::support::{
     MASK, RUN, TO_TABLE, accepting, edit, emails, goes_on, order, pipeline, refused, select,
     shell_with_orders, stored, succeeds, token,
 };
-use crate::servers::Mosquitto;
-use crate::support::shell::{Shell, assert_ended};
-use crate::support::{Endpoint, MqttClient, ServerKind};
 
 #[tokio::test]
 async fn a_forgotten_delete_rule_of_a_table_is_refused() {

@@ -2,7 +2,10 @@
 
 use std::fs;
 
-use jetsink::sinks::SinkTable;
+use jetsink_harness::servers::{Bucket, Clickhouse, Mosquitto, Mysql, Postgres, SearchServer};
+use jetsink_harness::shell::{Shell, assert_ended};
+use jetsink_harness::{CommandOutput, Endpoint, ServerKind};
+use jetsink_sinks::SinkTable;
 use serde_json::{Value, json};
 
 use self::Expected::{Exact, ForeignDirectory, MustBeEmpty, Refused, TooSoon, VanishedDurable};
@@ -10,9 +13,6 @@ use super::support::{
     Contents, FILE, RUN, Snapshot, Witness, accepting, concurrently, durable_in, edit, order,
     printed, record, refused, set, succeeds, word_after,
 };
-use crate::servers::{Bucket, Clickhouse, Mosquitto, Mysql, Postgres, SearchServer};
-use crate::support::shell::{Shell, assert_ended};
-use crate::support::{CommandOutput, Endpoint, ServerKind};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Change {

@@ -1,5 +1,7 @@
 //! `consumer.accept`, and what else a refusal tells and leaves.
 
+use jetsink_harness::shell::{Shell, assert_ended, durable};
+use jetsink_harness::{Endpoint, ServerKind};
 use serde_json::json;
 
 use super::support::{
@@ -7,8 +9,6 @@ use super::support::{
     edit, emails, goes_on, init, order, pipeline, received, refused, set, shell_with_orders,
     shell_with_stream, stored, succeeds, unset,
 };
-use crate::support::shell::{Shell, assert_ended, durable};
-use crate::support::{Endpoint, ServerKind};
 
 const UNUSED: &str = "mask_lost:000000";
 

@@ -1,6 +1,8 @@
 //! An update of the record leaves the durable as it is.
 
 use async_nats::ConnectOptions;
+use jetsink_harness::shell::Shell;
+use jetsink_harness::{Client, Daemon, Rig, ServerKind, Tmpfs, ensure, eventually, sequences};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
@@ -10,8 +12,6 @@ use super::support::{
     shell_with_orders, succeeds,
 };
 use crate::commands::consumer::cluster::cluster;
-use crate::support::shell::Shell;
-use crate::support::{Client, Daemon, Rig, ServerKind, Tmpfs, ensure, eventually, sequences};
 
 const RELOADS: usize = 8;
 

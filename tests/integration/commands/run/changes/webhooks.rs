@@ -2,9 +2,9 @@
 
 use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
+use jetsink_harness::{Endpoint, ServerKind};
 
 use super::support::{RUN, accepting, refused, shell_with_orders, succeeds};
-use crate::support::{Endpoint, ServerKind};
 
 fn mirror(endpoint: &Endpoint) -> String {
     format!(

@@ -4,13 +4,14 @@
 mod mysql;
 mod postgres;
 
+use jetsink_harness::servers::Debezium;
+use jetsink_harness::{ensure, eventually};
+
 use super::Replica;
 use super::reload_steps::checksums;
 use crate::guides::blocks;
 use crate::guides::examples::guide;
 use crate::guides::table_recipes::database::Database;
-use crate::servers::Debezium;
-use crate::support::{ensure, eventually};
 
 /// The password of the source's user `debezium`.
 const SOURCE_PASSWORD: &str = "of-debezium";

@@ -1,14 +1,14 @@
 //! The source and the copy are MySQL, or MariaDB. The source runs in local time.
 
-use jetsink::disposition::Rng;
+use jetsink_base::backoff::Rng;
+use jetsink_harness::servers::Mysql;
+use jetsink_harness::{ensure, eventually};
 use rustix::process::Signal;
 
 use super::{Replica, SOURCE_PASSWORD, guide_properties, setup_guide};
 use crate::guides::blocks;
 use crate::guides::replica::reload_steps::checksums;
 use crate::guides::table_recipes::database::Database;
-use crate::servers::Mysql;
-use crate::support::{ensure, eventually};
 
 /// More rows than one chunk of an incremental snapshot has.
 const READINGS: usize = 1100;

@@ -1,6 +1,10 @@
 //! The source and the copy are PostgreSQL.
 
-use jetsink::disposition::Rng;
+use jetsink_base::backoff::Rng;
+use jetsink_harness::servers::postgres::connect;
+use jetsink_harness::servers::{Debezium, Postgres};
+use jetsink_harness::shell::assert_ended;
+use jetsink_harness::{ensure, eventually, eventually_promptly};
 use rustix::process::Signal;
 use tokio_postgres::SimpleQueryMessage;
 
@@ -11,10 +15,6 @@ use crate::guides::replica::articles::{self, Articles};
 use crate::guides::replica::random_change;
 use crate::guides::replica::reload_steps::checksums;
 use crate::guides::table_recipes::database::Database;
-use crate::servers::postgres::connect;
-use crate::servers::{Debezium, Postgres};
-use crate::support::shell::assert_ended;
-use crate::support::{ensure, eventually, eventually_promptly};
 
 /// The number of statements that change rows.
 const CHANGES: usize = 20_000;

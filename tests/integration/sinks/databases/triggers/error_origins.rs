@@ -1,11 +1,11 @@
 //! The same SQLSTATE of PostgreSQL means different things from a trigger and from the server.
 
-use jetsink::delivery::Sink;
-use jetsink::disposition::Fault;
-use jetsink::testing::builders;
-use jetsink::testing::conformance::write_now;
+use jetsink_conformance::write_now;
+use jetsink_delivery::Sink;
+use jetsink_disposition::Fault;
+use jetsink_harness::servers::Postgres;
+use jetsink_message::envelope::builder;
 
-use crate::servers::Postgres;
 use crate::sinks::databases::{Database, open};
 
 const COLUMNS: &str = "columns = { id = 'stream_sequence', code = 'payload.code' }";
@@ -19,7 +19,7 @@ async fn write(sink: &dyn Sink, first: u64, code: &str) -> Vec<Fault> {
         let batch = pending.drain(..).map(|sequence| {
             let code = if sequence % 5 == 2 { code } else { "good" };
             let payload = format!(r#"{{"code":"{code}"}}"#);
-            builders::envelope(sequence).payload(payload).build()
+            builder::envelope(sequence).payload(payload).build()
         });
         let batch = batch.collect();
         for (sequence, fault) in write_now(sink, batch).await {

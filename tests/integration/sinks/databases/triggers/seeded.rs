@@ -1,13 +1,13 @@
 //! The daemon under a random mix of refusals, triggers, late errors and cut connections.
 //! `JETSINK_TRIGGER_SEEDS` sets the number of seeds, and `JETSINK_TRIGGER_SEED` the first seed.
 
-use jetsink::disposition::Rng;
+use jetsink_base::backoff::Rng;
+use jetsink_harness::servers::{Mysql, Pooler, Postgres};
+use jetsink_harness::{Daemon, Proxy, Rig, RigPlan, ensure, eventually, number_from_env};
 use serde_json::{Value, json};
 
 use super::bookings::{Bookings, good_order, ids};
-use crate::servers::{Mysql, Pooler, Postgres};
 use crate::sinks::databases::{Database, settings};
-use crate::support::{Daemon, Proxy, Rig, RigPlan, ensure, eventually, number_from_env};
 
 /// What a seed decides, apart from the orders.
 #[derive(Debug)]

@@ -1,12 +1,12 @@
 //! A message that comes again meets no trigger, and is not refused because of its own row.
 
-use jetsink::delivery::Sink;
-use jetsink::testing::builders;
-use jetsink::testing::conformance::write_now;
+use jetsink_conformance::write_now;
+use jetsink_delivery::Sink;
+use jetsink_harness::servers::{Mysql, Postgres};
+use jetsink_message::envelope::builder;
 use mysql_async::prelude::Queryable as _;
 
 use super::bookings::{Bookings, good_order, ids};
-use crate::servers::{Mysql, Postgres};
 use crate::sinks::databases::{Database, open};
 
 /// Writes the orders up to `last`, of which every tenth is bad. Asserts that only those fail.
@@ -17,7 +17,7 @@ async fn write(sink: &dyn Sink, last: u64, deliveries: u64) {
         if is_bad(&id) {
             order["kind"] = "raise".into();
         }
-        let envelope = builders::envelope(id).delivery_count(deliveries);
+        let envelope = builder::envelope(id).delivery_count(deliveries);
         envelope.payload(order.to_string()).build()
     });
     let failed = write_now(sink, batch.collect()).await;
@@ -88,7 +88,7 @@ async fn write_keys(database: &Database, keys: &[(u64, &str)]) -> Vec<u64> {
     let sink = open(&database.sink("columns.id = 'payload.id'\nkey = ['id']")).await;
     sink.memory().note_stream(1, None, None).await;
     let batch = keys.iter().map(|(sequence, key)| {
-        let envelope = builders::envelope(*sequence).delivery_count(2);
+        let envelope = builder::envelope(*sequence).delivery_count(2);
         envelope.payload(format!(r#"{{"id":"{key}"}}"#)).build()
     });
     let failed = write_now(&*sink, batch.collect()).await;

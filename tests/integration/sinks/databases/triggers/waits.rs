@@ -3,12 +3,12 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use jetsink_harness::{Daemon, Rig, RigPlan};
 use tempfile::TempDir;
 use tokio::time::Instant;
 
 use super::bookings::{Bookings, good_order};
 use crate::sinks::databases::{Database, settings};
-use crate::support::{Daemon, Rig, RigPlan};
 
 /// A daemon that has stored five orders in SQLite, and has room for 100 unsettled messages.
 struct Flow {

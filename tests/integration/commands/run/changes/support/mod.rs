@@ -9,6 +9,10 @@ use std::panic::AssertUnwindSafe;
 
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
+use jetsink_harness::shell::Shell;
+use jetsink_harness::{
+    CommandOutput, DEADLINE, Endpoint, ServerKind, Settings, ensure, eventually,
+};
 use rusqlite::types::FromSql;
 use rusqlite::{Connection, OpenFlags};
 use serde_json::{Value, json};
@@ -16,8 +20,6 @@ use serde_json::{Value, json};
 pub(crate) use self::refusal::{Snapshot, accepting, accepting_by_variable, refused, token};
 pub(super) use self::service::Service;
 pub(super) use self::witness::{Contents, Witness};
-use crate::support::shell::Shell;
-use crate::support::{CommandOutput, DEADLINE, Endpoint, ServerKind, Settings, ensure, eventually};
 
 pub(super) const FILE: &str = "jetsink.toml";
 pub(super) const RUN: &str = "jetsink run --until-end --dlq-init";

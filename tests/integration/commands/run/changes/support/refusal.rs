@@ -5,9 +5,8 @@ use std::fs;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::{Path, PathBuf};
 
+use jetsink_harness::shell::Shell;
 use serde_json::{Value, json};
-
-use crate::support::shell::Shell;
 
 const TOKEN_DIGITS: usize = 6;
 

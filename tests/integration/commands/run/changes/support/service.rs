@@ -1,10 +1,10 @@
 //! A daemon in the directory of a shell, with an admin listener.
 
+use jetsink_harness::shell::{Job, Shell};
+use jetsink_harness::{DEADLINE, ensure, eventually, free_port, request};
 use rustix::process::Signal;
 
 use super::refusal::{find_token, token};
-use crate::support::shell::{Job, Shell};
-use crate::support::{DEADLINE, ensure, eventually, free_port, request};
 
 const RELOADED: &str = "the configuration was reloaded";
 const KEPT: &str = "everything stays as it was";

@@ -1,10 +1,11 @@
 //! Looks at a destination without the help of jetsink.
 
+use jetsink_harness::audit::files_below;
+use jetsink_harness::servers::{Bucket, Clickhouse, Mysql, Postgres};
+use jetsink_harness::shell::Shell;
+use jetsink_harness::{Endpoint, sequences};
+
 use super::{received, stored};
-use crate::servers::{Bucket, Clickhouse, Mysql, Postgres};
-use crate::support::audit::files_below;
-use crate::support::shell::Shell;
-use crate::support::{Endpoint, sequences};
 
 #[derive(Clone, Copy)]
 pub(crate) enum Witness<'a> {
