@@ -42,11 +42,11 @@ pub fn resolve(address: &Address<'_>) -> Result<(&'static str, Destination), Inv
         let names = [scheme, scheme.strip_suffix('s').unwrap_or(scheme)];
         let left_out = names.into_iter().find_map(SinkTable::remedy_if_left_out);
         let remedy = left_out.unwrap_or_else(|| {
-                format!(
-                    "write one of {}; begin a directory with ./ if its name has a colon or an equals sign",
-                    forms.join(", ")
-                )
-            });
+            format!(
+                "write one of {}; begin a directory with ./ if its name has a colon or an equals sign",
+                forms.join(", ")
+            )
+        });
         return Err(InvalidValue::new("has an unsupported URL scheme", remedy));
     };
     Ok((name, shorthand.read(address)?))
@@ -71,7 +71,7 @@ pub fn resolve_for(
     }
     let remedy = format!(
         "for a directory for each value, end --to before the braces, and add the rest as in \
-             --set 'sink.{sink}.partition={{payload.service}}'"
+         --set 'sink.{sink}.partition={{payload.service}}'"
     );
     if address.as_path().is_some() && address.text.contains("${") {
         return Err(InvalidValue::new(

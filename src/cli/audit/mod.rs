@@ -34,7 +34,7 @@ use super::progress::TerminalProgress;
 use super::{
     ConfigFile, Done, EXIT_CONFIG, EXIT_DATA, EXIT_UNAVAILABLE, block_on, connect, fail, help,
 };
-use crate::flags::{DraftChecks as _, Report as _};
+use crate::flags::DraftChecks as _;
 
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 

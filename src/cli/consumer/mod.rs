@@ -31,7 +31,7 @@ use super::flags::{EXIT_USAGE, PipelineFlags};
 use super::output::{self, Format};
 use super::partition::PartitionFlag;
 use super::{ConfigFile, Done, EXIT_CONFIG, EXIT_UNAVAILABLE, fail, help};
-use crate::flags::{DocumentChecks as _, Report as _};
+use crate::flags::DocumentChecks as _;
 
 /// Changes are pending.
 const EXIT_PENDING: u8 = 2;

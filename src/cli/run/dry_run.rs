@@ -21,7 +21,7 @@ use jetsink_pipeline::{Until, check_sink, reach, review_rules};
 use super::Arguments;
 use super::proposal::read_table;
 use crate::explain::Verdict;
-use crate::flags::{DocumentChecks as _, DraftChecks as _, EXIT_USAGE, PipelineFlags, Report as _};
+use crate::flags::{DocumentChecks as _, DraftChecks as _, EXIT_USAGE, PipelineFlags};
 use crate::{
     Done, EXIT_CONFIG, columns, directory, fail, output, refuse, report, unavailable,
     with_connection,
