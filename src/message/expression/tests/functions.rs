@@ -272,7 +272,7 @@ fn the_expressions_of_a_table_have_the_same_functions_for_each_item() {
 
 #[test]
 fn each_function_has_a_valid_example_and_is_in_the_reference() {
-    let reference = std::fs::read_to_string("docs/reference/expressions.md").unwrap();
+    let reference = std::fs::read_to_string("../../docs/reference/expressions.md").unwrap();
     for (name, example) in crate::expression::functions::examples() {
         assert!(Expression::parse(example).is_ok(), "{example}");
         let mentions = [format!("{name}("), format!("`{name}`")];

@@ -71,8 +71,7 @@ async fn a_crash_at_any_point_loses_nothing_and_doubles_nothing() {
         live(&directory, variant).await;
         return;
     }
-    let name =
-        "sinks::file::tests::crashes::a_crash_at_any_point_loses_nothing_and_doubles_nothing";
+    let name = "tests::crashes::a_crash_at_any_point_loses_nothing_and_doubles_nothing";
     let mut crashes = 0;
     for variant in 0..4_usize {
         let directory = TempDir::new().unwrap();

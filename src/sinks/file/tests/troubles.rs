@@ -185,7 +185,7 @@ fn passes_with(limit: &str, test: &str, directory: &Path) -> bool {
         ))
         .arg("sh")
         .arg(std::env::current_exe().unwrap())
-        .arg(format!("sinks::file::tests::troubles::{test}"))
+        .arg(format!("tests::troubles::{test}"))
         .env(LIMITED, directory)
         .output()
         .unwrap();
@@ -194,7 +194,8 @@ fn passes_with(limit: &str, test: &str, directory: &Path) -> bool {
         String::from_utf8_lossy(&run.stdout),
         String::from_utf8_lossy(&run.stderr)
     );
-    run.status.success()
+    // A name that matches no test would succeed too.
+    run.status.success() && String::from_utf8_lossy(&run.stdout).contains("ok. 1 passed")
 }
 
 pub(super) fn tenants(count: u64) -> Vec<Envelope> {
