@@ -24,7 +24,8 @@ pub enum ServerKind {
 }
 
 impl ServerKind {
-    /// Asks tests/nats_server.py, once in each process, which finds or fetches the program.
+    /// The program that a variable names. Otherwise tests/nats_server.py finds or fetches one, once in
+    /// each process.
     async fn binary(self) -> PathBuf {
         static FOUND: [OnceLock<Result<PathBuf, String>>; 3] = [const { OnceLock::new() }; 3];
         let found = spawn_blocking(move || FOUND[self as usize].get_or_init(|| self.find()));
@@ -36,6 +37,14 @@ impl ServerKind {
     }
 
     fn find(self) -> Result<PathBuf, String> {
+        // The full suite has a process for each test, and Python would take a fifth of its CPU time.
+        let variable = match self {
+            Self::Any | Self::New => "JETSINK_NATS_SERVER",
+            Self::Old => "JETSINK_NATS_SERVER_OLD",
+        };
+        if let Some(given) = std::env::var_os(variable).filter(|given| !given.is_empty()) {
+            return std::path::absolute(given).map_err(|error| format!("{variable}: {error}"));
+        }
         let output = Command::new("python3")
             .arg(in_repository("tests/nats_server.py"))
             .arg(format!("{self:?}").to_lowercase())
