@@ -25,7 +25,7 @@ const NOT_RUN: [(&str, &str); 7] = [
         "builds and installs jetsink",
     ),
     (
-        r#"CARGO_PROFILE_RELEASE_CODEGEN_UNITS=16 cargo install --locked --git "$URL" -j 1 --no-default-features --features sqlite"#,
+        r#"cargo install --locked --git "$URL" -j 1 --no-default-features --features sqlite"#,
         "builds and installs jetsink",
     ),
     (
