@@ -42,6 +42,8 @@ pub enum Conduct {
     Down,
     /// Every record fails with *sink down*, but the probe passes.
     DownToWrites,
+    /// Every record is refused, as after a bad release of the destination.
+    Refuses,
     /// Nothing ends: no write, no probe, and no other call.
     Hangs,
     /// The first half of a batch is stored, the rest fails with a transient fault.
@@ -420,6 +422,7 @@ impl ScriptedSink {
             | Conduct::Transient { .. }
             | Conduct::Down
             | Conduct::DownToWrites
+            | Conduct::Refuses
             | Conduct::Hangs
             | Conduct::FailsAtRandom { .. }
             | Conduct::Throttles { .. }
@@ -465,6 +468,7 @@ impl ScriptedSink {
             Conduct::Works
             | Conduct::Transient { probe_passes: true }
             | Conduct::DownToWrites
+            | Conduct::Refuses
             | Conduct::StoresHalf
             | Conduct::LosesAnswer
             | Conduct::FailsAtRandom { .. }
@@ -490,6 +494,7 @@ impl Contents {
                 is_individual: false,
             } => self.fails_at_random(percent).or_else(|| spoiled(faults)),
             Conduct::Works
+            | Conduct::Refuses
             | Conduct::Hangs
             | Conduct::StoresHalf
             | Conduct::LosesAnswer
@@ -505,6 +510,9 @@ impl Contents {
 
     /// The fault that the next record gets, whichever it is.
     fn fault_of_any_record(&mut self) -> Option<Fault> {
+        if self.conduct == Conduct::Refuses {
+            return Some(Fault::Refused(refusal()));
+        }
         if let Conduct::FailsAtRandom {
             percent,
             is_individual: true,

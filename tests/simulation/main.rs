@@ -31,6 +31,8 @@ mod process;
 #[cfg(feature = "_full-tests")]
 mod real_server;
 #[cfg(test)]
+mod repairs;
+#[cfg(test)]
 mod scenarios;
 #[cfg(test)]
 mod simulated_http;
@@ -51,7 +53,7 @@ mod seeds {
     use std::sync::{Mutex, PoisonError};
 
     use crate::workload::{Case, Failure};
-    use crate::{blame, bursts, destinations, held_keys, keys};
+    use crate::{blame, bursts, destinations, held_keys, keys, repairs};
 
     fn runtime() -> tokio::runtime::Runtime {
         tokio::runtime::Builder::new_current_thread()
@@ -196,6 +198,12 @@ mod seeds {
     fn seeded_runs_store_the_messages_behind_a_refused_burst() {
         let seeds = seeds(100);
         run_all(&seeds, |seed| runtime().block_on(bursts::run(seed)));
+    }
+
+    #[test]
+    fn seeded_runs_store_the_waiting_messages_after_each_repair() {
+        let seeds = seeds(100);
+        run_all(&seeds, |seed| runtime().block_on(repairs::run(seed)));
     }
 
     /// In 95 the witnesses used up their room. The others have long pauses, and restarts.
