@@ -1,5 +1,5 @@
 //! Tracks the destinations (URLs, topics, tables) that store nothing while others do
-//! (docs/internals/guarantees.md#giving-up). This file reads no clock: the caller passes the time.
+//! (docs/internals/guarantees.md#failed-writes). This file reads no clock: the caller passes the time.
 //!
 //! A failure *counts* against a destination only if it has a *witness*: a message that the sink
 //! stored elsewhere since the previous failure (adr/0027). After a few counted failures the
@@ -21,7 +21,8 @@ use tokio::time::Instant;
 
 use super::evidence::{Evidence, FirstTries, FirstTryStats};
 use super::fault::Destination;
-use super::next_step::{EVIDENCE_STEP, RetryRules};
+use super::next_step::EVIDENCE_STEP;
+use super::verdict::{Case, Ground, Pressure, RetryRules, Verdict};
 
 /// After this many counted failures in a row, the messages of a destination wait for its trials.
 const FAILURES_TO_SUSPEND: u32 = 3;
@@ -38,7 +39,7 @@ pub enum DestinationState {
     /// The destination stores nothing while others do.
     Failing,
     /// Chance cannot explain the failures, and `delivery.give_up_after` has passed.
-    PastLimit,
+    PastLimit(Verdict),
 }
 
 /// How a destination has failed to store a message.
@@ -76,7 +77,7 @@ struct DestinationFailures {
     /// How many requests without a response have been counted.
     counted_without_response: usize,
     /// The last failure that confirmed [`DestinationState::PastLimit`].
-    given_up_at: Option<Instant>,
+    given_up: Option<(Instant, Verdict)>,
     /// A further message has failed since then, so the cause was not one bad message.
     is_confirmed: bool,
     trials: u32,
@@ -169,12 +170,14 @@ impl DestinationTracker {
         if !self.failing.contains(&destination) {
             Arc::make_mut(&mut self.failing).insert(destination);
         }
-        let deadline = entry.deadline(rules, self.clock_start);
-        if is_counted && entry.evidence.is_conclusive() && deadline.is_some_and(|end| end <= now) {
-            entry.given_up_at = Some(now);
-            return DestinationState::PastLimit;
+        let case = entry.case(rules, self.clock_start);
+        match rules.judge(case, Pressure::None, now) {
+            Some(verdict) if is_counted => {
+                entry.given_up = Some((now, verdict));
+                DestinationState::PastLimit(verdict)
+            }
+            Some(_) | None => DestinationState::Failing,
         }
-        DestinationState::Failing
     }
 
     /// Keeps the error of a failure that [`note_failure`](Self::note_failure) has noted.
@@ -191,7 +194,7 @@ impl DestinationTracker {
     /// Forgets the destination if its failures are long past, and others if the table is full.
     fn make_room(&mut self, destination: Destination, rules: &RetryRules, now: Instant) {
         // While a message waits, trials keep the entry current.
-        let lifetime = rules.limits.unclear.unwrap_or_default();
+        let lifetime = rules.limit(Ground::Destination).unwrap_or_default();
         let lifetime = lifetime
             .max(MIN_ENTRY_LIFETIME)
             .max(rules.max_delay.saturating_mul(2));
@@ -214,18 +217,13 @@ impl DestinationTracker {
         }
     }
 
-    /// When the wait for a failing destination ends. `None`: it has no limit.
-    pub fn deadline(&self, destination: Destination, rules: &RetryRules) -> Option<Instant> {
-        self.entries
-            .get(&destination)?
-            .deadline(rules, self.clock_start)
-    }
-
-    /// Whether the evidence against the destination is conclusive, and its wait has a deadline.
-    pub fn is_at_fault(&self, destination: Destination, rules: &RetryRules) -> bool {
-        self.entries.get(&destination).is_some_and(|entry| {
-            entry.evidence.is_conclusive() && entry.deadline(rules, self.clock_start).is_some()
-        })
+    /// Returns what the failures of the destination show, if its last try has failed.
+    pub fn case(&self, destination: Destination, rules: &RetryRules) -> Option<Case> {
+        Some(
+            self.entries
+                .get(&destination)?
+                .case(rules, self.clock_start),
+        )
     }
 
     /// Whether the next failure of the destination would not count, since nothing was stored since
@@ -250,41 +248,39 @@ impl DestinationTracker {
     }
 
     /// Notes that a message of the destination has become a dead letter to free its memory.
-    pub fn note_given_up(&mut self, destination: Destination, now: Instant) {
+    pub fn note_given_up(&mut self, destination: Destination, verdict: Verdict, now: Instant) {
         if let Some(entry) = self.entries.get_mut(&destination) {
-            entry.given_up_at = Some(now);
+            entry.given_up = Some((now, verdict));
         }
     }
 
-    /// When jetsink last gave up on the destination. The messages that were waiting for it then
-    /// become dead letters.
-    pub fn given_up_at(&self, destination: Destination) -> Option<Instant> {
-        self.entries.get(&destination)?.given_up_at
+    /// Returns the verdict on the destination, if jetsink has given up on it `since` this time. It
+    /// covers the messages that were waiting for the destination then.
+    pub fn given_up(&self, destination: Destination, since: Instant) -> Option<Verdict> {
+        let (time, verdict) = self.entries.get(&destination)?.given_up?;
+        (since <= time).then_some(verdict)
     }
 
-    /// Notes the first failure of a message that has been queued for the destination since
-    /// `queued_since`. Returns whether jetsink has given up on the destination in that time. If so,
-    /// the message need not wait again, and its failure confirms that the destination is broken.
-    pub fn confirm_given_up(&mut self, destination: Destination, queued_since: Instant) -> bool {
-        let Some(entry) = self.entries.get_mut(&destination) else {
-            return false;
-        };
-        let is_over = entry.given_up_at.is_some_and(|time| queued_since <= time);
-        entry.is_confirmed |= is_over;
-        is_over
+    /// As [`given_up`](Self::given_up), at the first failure of a message that was only queued. That
+    /// failure confirms that the destination is broken.
+    pub fn confirm_given_up(
+        &mut self,
+        destination: Destination,
+        since: Instant,
+    ) -> Option<Verdict> {
+        let verdict = self.given_up(destination, since)?;
+        self.entries.get_mut(&destination)?.is_confirmed = true;
+        Some(verdict)
     }
 
-    /// The last error of each [confirmed](Self::confirm_given_up) destination, by its order key.
-    pub fn confirmed(&self) -> BTreeMap<u64, Arc<str>> {
+    /// The verdict and the last error of each [confirmed](Self::confirm_given_up) destination, by
+    /// its order key.
+    pub fn confirmed(&self) -> BTreeMap<u64, (Verdict, Arc<str>)> {
         let confirmed = self.failing.iter().filter_map(|destination| {
-            let entry = self
-                .entries
-                .get(destination)
-                .filter(|entry| entry.is_confirmed)?;
-            Some((
-                destination.as_order_key()?,
-                entry.last_error.as_deref().unwrap_or_default().into(),
-            ))
+            let entry = self.entries.get(destination)?;
+            let (_, verdict) = entry.given_up.filter(|_| entry.is_confirmed)?;
+            let error = entry.last_error.as_deref().unwrap_or_default();
+            Some((destination.as_order_key()?, (verdict, error.into())))
         });
         confirmed.collect()
     }
@@ -328,7 +324,7 @@ impl DestinationFailures {
             last_error: None,
             evidence: Evidence::default(),
             counted_without_response: 0,
-            given_up_at: None,
+            given_up: None,
             is_confirmed: false,
             trials: 0,
             early_trial: now,
@@ -371,25 +367,30 @@ impl DestinationFailures {
     /// conclusive, or as the last try after the deadline. A wait without a deadline needs no
     /// evidence.
     fn wants_evidence(&self, rules: &RetryRules, clock_start: Instant, now: Instant) -> bool {
-        self.deadline(rules, clock_start)
-            .is_some_and(|deadline| deadline <= now || !self.evidence.is_conclusive())
+        let case = self.case(rules, clock_start);
+        let deadline = rules.deadline(case.ground, case.since);
+        deadline.is_some_and(|deadline| deadline <= now || !case.is_proven)
     }
 
-    /// Returns the earlier of the deadlines for unclear failures and for a busy destination.
-    fn deadline(&self, rules: &RetryRules, clock_start: Instant) -> Option<Instant> {
-        let end = |since: Option<Instant>, limit: Option<Duration>| {
-            Some(since?.max(clock_start) + limit?)
+    /// Where "down" and "slow down" have a limit, all failures count towards it. Otherwise only
+    /// the unclear ones do.
+    fn case(&self, rules: &RetryRules, clock_start: Instant) -> Case {
+        let (ground, since) = match self.unclear_since {
+            Some(since) if rules.limit(Ground::Busy).is_none() => (Ground::Destination, since),
+            Some(_) | None => (Ground::Busy, self.since),
         };
-        let unclear_deadline = end(self.unclear_since, rules.limits.unclear);
-        let busy_deadline = end(Some(self.since), rules.limits.busy);
-        unclear_deadline.into_iter().chain(busy_deadline).min()
+        Case {
+            ground,
+            since: since.max(clock_start),
+            is_proven: self.evidence.is_conclusive(),
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{GiveUpAfter, PartialOutages, WaitLimits};
+    use crate::GiveUpAfter;
 
     const SECOND: Duration = Duration::from_secs(1);
 
@@ -415,8 +416,8 @@ mod tests {
                 rules: RetryRules {
                     max_attempts: 5,
                     max_delay: 30 * SECOND,
-                    strict: false,
-                    limits: WaitLimits::new(setting, PartialOutages::default(), None),
+                    give_up_after: setting,
+                    ..RetryRules::default()
                 },
                 now,
             }
@@ -436,7 +437,7 @@ mod tests {
                     self.now,
                 );
                 self.now += SECOND;
-                state == DestinationState::PastLimit
+                matches!(state, DestinationState::PastLimit(_))
             })
         }
     }

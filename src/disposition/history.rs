@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::absence::Absence;
 use super::evidence::Evidence;
 use super::fault::Fault;
-use super::missing_parents::ParentWait;
+use super::verdict::{Case, Ground, RetryRules};
 
 /// How often one record has failed, and how.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -44,8 +44,11 @@ pub struct RetryHistory {
     /// The sink refused the record at its last try, but refuses so many records that the sink
     /// itself is the likelier cause.
     pub was_refused: bool,
-    /// `None` unless the record has lacked its parent row.
-    pub parent_wait: Option<ParentWait>,
+    /// The record's parent row was missing at its last try.
+    pub lacks_parent: bool,
+    /// The last wait of the record for a repair, a parent or its key. It can have begun before the
+    /// record's first failure, if the record shares it.
+    pub wait: Option<Case>,
     /// The first of the unclear errors since the record last had another kind of error.
     pub unclear_since: Option<Instant>,
     /// The earliest time at which newer records of its key may be tried again.
@@ -117,7 +120,8 @@ impl Default for RetryHistory {
             may_be_bad: false,
             had_unclear_try: false,
             was_refused: false,
-            parent_wait: None,
+            lacks_parent: false,
+            wait: None,
             unclear_since: None,
             next_bypass: None,
             absence: None,
@@ -152,9 +156,41 @@ impl RetryHistory {
         self.last.is_some_and(|last| successes > last.successes)
     }
 
+    /// Returns when the record's wait on this ground began, if it has had one.
+    pub fn waits_since(&self, ground: Ground) -> Option<Instant> {
+        let wait = self.wait.filter(|wait| wait.ground == ground)?;
+        Some(wait.since)
+    }
+
     /// Returns when the wait for the record's missing parent row ends, if that wait has a limit.
-    pub fn parent_deadline(&self) -> Option<Instant> {
-        self.parent_wait?.deadline()
+    pub fn parent_deadline(&self, rules: &RetryRules) -> Option<Instant> {
+        let since = self.waits_since(Ground::MissingParent);
+        rules.deadline(Ground::MissingParent, since.filter(|_| self.lacks_parent)?)
+    }
+
+    /// Returns what the record's own failures show. No wait counts before `clock_start`, except
+    /// that of an orphan, since a run of orphans looks like an outage.
+    pub fn case(&self, clock_start: Instant) -> Option<Case> {
+        let last = self.last?;
+        let since = last.waiting_since.max(clock_start);
+        let (ground, since) = match last.cause {
+            RetryCause::Unclear if self.lacks_parent => (Ground::Orphan, last.waiting_since),
+            RetryCause::Unclear => (Ground::Message, since),
+            RetryCause::Throttled | RetryCause::SinkDown | RetryCause::PartitionDown => {
+                (Ground::Busy, since)
+            }
+        };
+        Some(Case {
+            ground,
+            since,
+            is_proven: self.is_at_fault,
+        })
+    }
+
+    /// Returns since when the record has had only unclear errors, if it may be their cause.
+    pub fn blocking_since(&self) -> Option<Instant> {
+        let may_be_cause = self.has_failed_alone() && !self.lacks_parent;
+        self.unclear_since.filter(|_| may_be_cause)
     }
 
     pub fn has_failed_since(&self, time: Instant) -> bool {

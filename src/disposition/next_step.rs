@@ -1,11 +1,9 @@
-//! Decides what happens to a record after a failed write: a retry, a wait for the sink, or a dead
-//! letter (docs/internals/guarantees.md#blame). This file reads no clock: the caller passes the
-//! time.
+//! Schedules the next try of a record after a failed write, unless `verdict.rs` gives up on it.
+//! This file reads no clock: the caller passes the time.
 //!
 //! A failed batch is halved until the failing record is alone. From then on a failure *counts*
 //! against the record if it has a *witness*: another message that was stored since the previous
-//! try. The record is *at fault* once chance cannot explain its counted failures. It becomes a dead
-//! letter at its first counted failure after its wait limit.
+//! try. The record is *at fault* once chance cannot explain its counted failures.
 //!
 //! A *step* is a position in the growing delays of `delivery.retry`.
 
@@ -14,27 +12,15 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::destinations::DestinationState;
-use super::fault::{Fault, Refusal};
-use super::give_up::WaitLimits;
+use super::fault::Fault;
 use super::history::{Awaits, RetryCause, RetryHistory};
+use super::verdict::{Case, Ground, Pressure, RetryRules, Verdict};
 
 /// The longest wait that a destination can ask for.
 const MAX_WAIT: Duration = Duration::from_secs(600);
 /// The backoff step between tries that gather evidence. The delay stays short, since a verdict can
 /// take hundreds of tries, and each try waits for another stored message anyway.
 pub(super) const EVIDENCE_STEP: u32 = 2;
-
-/// The settings that the decision follows.
-#[derive(Clone, Copy, Debug)]
-pub struct RetryRules {
-    /// The fewest counted failures with an unclear error after which a record can be at fault.
-    pub max_attempts: u32,
-    /// `delivery.retry.max`.
-    pub max_delay: Duration,
-    /// `delivery.strict`: no message may overtake a failed message.
-    pub strict: bool,
-    pub limits: WaitLimits,
-}
 
 /// The circumstances of a failure.
 #[derive(Clone, Copy, Debug)]
@@ -66,17 +52,14 @@ pub enum FailureScope {
 /// The next step for a failed record.
 #[derive(Clone, Debug, PartialEq)]
 pub enum RetryDecision {
-    /// A dead letter, since the sink refuses the record.
-    Refuse(Refusal),
-    /// A dead letter, since the record keeps failing while others are stored, or has reached
-    /// `delivery.retry.limit`.
-    Exhausted(RetryHistory),
-    /// A dead letter, since the limit for waiting has ended.
-    DestinationFailed,
+    DeadLetter(Verdict, RetryHistory),
     /// The sink cannot be reached: jetsink stops pulling, and probes.
     Hold(RetryHistory),
     /// Another try, not before `due`, and in a batch that the new history allows.
-    Retry { history: RetryHistory, due: Instant },
+    Retry {
+        history: RetryHistory,
+        due: Instant,
+    },
 }
 
 /// Decides about a record whose `history` already has this failure. `delay_of` gives the delay for
@@ -88,105 +71,94 @@ pub fn next_step(
     rules: &RetryRules,
     mut delay_of: impl FnMut(u32) -> Duration,
 ) -> RetryDecision {
-    if let Fault::Refused(refusal) | Fault::RefusedSomewhere(refusal) = fault {
-        return RetryDecision::Refuse(refusal.clone());
-    }
     let cause = RetryCause::of(fault);
+    let now = observation.now;
     history.awaits = Awaits::Witness;
     if cause == RetryCause::SinkDown && !observation.is_reachable {
         return RetryDecision::Hold(history);
     }
-    // Give up on a record that is at fault and has waited long enough.
     history.is_at_fault = is_at_fault(&history, cause, rules);
-    let grace = grace_end(&history, fault, rules);
-    let deadline = match history.deadline(&rules.limits, observation.clock_start) {
-        Some(deadline) if history.is_at_fault => Some(deadline.max(grace.unwrap_or(deadline))),
-        Some(_) | None => None,
-    };
-    if observation.is_counted && deadline.is_some_and(|deadline| deadline <= observation.now) {
-        return match cause {
-            RetryCause::Unclear => RetryDecision::Exhausted(history),
-            RetryCause::Throttled | RetryCause::SinkDown | RetryCause::PartitionDown => {
-                RetryDecision::DestinationFailed
-            }
-        };
-    }
+    let case = history.case(observation.clock_start);
     // A witness at the record's own destination shows that the destination is not the cause.
-    match observation.destination {
-        DestinationState::PastLimit if !observation.is_counted => {
-            return RetryDecision::DestinationFailed;
+    if observation.is_counted {
+        if let Some(verdict) = case.and_then(|case| rules.judge(case, Pressure::None, now)) {
+            return RetryDecision::DeadLetter(verdict, history);
         }
-        DestinationState::Failing if !observation.is_counted => {
-            history.awaits = Awaits::Destination;
-            let due = observation.now;
-            return RetryDecision::Retry { history, due };
-        }
-        DestinationState::Unsuspected | DestinationState::Failing | DestinationState::PastLimit => {
-        }
+    } else if observation.destination != DestinationState::Unsuspected {
+        return step_after_hold_back(history, now, observation.destination);
     }
     // The record is retried. Choose the size of its batch and the time of the try.
     let is_split = limit_next_batch(&mut history, cause, observation.scope);
     let step = backoff_step(&mut history, cause, is_split, observation, rules);
-    let mut due = observation.now + step.map(&mut delay_of).unwrap_or_default();
-    if history.is_at_fault {
-        due = due.max(grace.unwrap_or(due));
-        let deadline = deadline.filter(|deadline| *deadline > observation.now);
-        due = due.min(deadline.unwrap_or(due));
-    }
-    // The wait for a parent row ends with a last try, which the backoff must not postpone.
-    let last_try = if rules.strict {
-        history.parent_deadline().or(grace)
-    } else {
-        history.parent_deadline()
-    };
-    if let Some(last_try) = last_try.filter(|time| *time > observation.now) {
-        due = due.min(last_try);
+    let mut due = now + step.map(&mut delay_of).unwrap_or_default();
+    // A wait ends with a last try, which the backoff must not postpone.
+    let deadline = case.and_then(|case| rules.deadline(case.ground, case.since));
+    let last_try = history
+        .parent_deadline(rules)
+        .or(deadline.filter(|_| history.is_at_fault || (rules.strict && history.lacks_parent)));
+    if let Some(last_try) = last_try.filter(|time| *time > now) {
+        // Further failures of an orphan that is at fault would show nothing new.
+        let skips_tries = history.is_at_fault && history.lacks_parent;
+        due = if skips_tries {
+            last_try.min(now + rules.max_delay)
+        } else {
+            due.min(last_try)
+        };
     }
     let pause = fault.retry_after().unwrap_or_default().min(MAX_WAIT);
-    due = due.max(observation.now + pause);
+    due = due.max(now + pause);
     RetryDecision::Retry { history, due }
 }
 
-/// Decides about a record that back pressure has kept from being sent until `due`. Returns its new
-/// history and the time of its next try, or `None` if the record gets a dead letter because jetsink
-/// has given up on its destination.
+/// As [`next_step`], for a failure under `delivery.retry.limit`, which needs no witness. `limit` is
+/// `None` while jetsink itself can be the cause, as during a stop. The failure of a whole batch
+/// halves the batch and does not count either.
+pub fn step_after_attempt(
+    mut history: RetryHistory,
+    scope: FailureScope,
+    limit: Option<u32>,
+    rules: &RetryRules,
+    now: Instant,
+    delay_of: impl FnOnce(u32) -> Duration,
+) -> RetryDecision {
+    history.awaits = Awaits::Delay;
+    let is_split = limit_next_batch(&mut history, RetryCause::Unclear, scope);
+    let limit = limit.filter(|_| !is_split);
+    history.limited_attempts = history
+        .limited_attempts
+        .saturating_add(limit.is_some().into());
+    history.backoff_step = history.limited_attempts.max(1);
+    let case = Case {
+        ground: Ground::Attempts,
+        since: now,
+        is_proven: limit.is_some_and(|limit| history.limited_attempts >= limit),
+    };
+    if let Some(verdict) = rules.judge(case, Pressure::None, now) {
+        return RetryDecision::DeadLetter(verdict, history);
+    }
+    let due = now + delay_of(history.backoff_step);
+    RetryDecision::Retry { history, due }
+}
+
+/// Decides about a record that shares the fate of its destination, for example because back
+/// pressure has kept it from being sent until `due`.
 pub const fn step_after_hold_back(
     mut history: RetryHistory,
     due: Instant,
     destination: DestinationState,
-) -> Option<(RetryHistory, Instant)> {
+) -> RetryDecision {
     history.awaits = match destination {
         DestinationState::Unsuspected => Awaits::Delay,
         DestinationState::Failing => Awaits::Destination,
-        DestinationState::PastLimit => return None,
+        DestinationState::PastLimit(verdict) => return RetryDecision::DeadLetter(verdict, history),
     };
-    Some((history, due))
-}
-
-impl RetryHistory {
-    /// When the wait of this record ends if it is at fault by then. `None`: it has no limit.
-    pub fn deadline(&self, limits: &WaitLimits, clock_start: Instant) -> Option<Instant> {
-        let last = self.last?;
-        let limit = match last.cause {
-            RetryCause::Unclear => limits.at_fault,
-            RetryCause::Throttled | RetryCause::SinkDown | RetryCause::PartitionDown => limits.busy,
-        };
-        Some(last.waiting_since.max(clock_start) + limit?)
-    }
-
-    /// Whether the record lacks its parent row, and has had no try since its grace period ended.
-    pub fn is_in_grace_period(&self, rules: &RetryRules) -> bool {
-        self.parent_wait.is_some()
-            && self
-                .last
-                .is_some_and(|last| last.at < last.waiting_since + rules.max_delay)
-    }
+    RetryDecision::Retry { history, due }
 }
 
 /// Whether chance cannot explain the record's failures of this kind.
 fn is_at_fault(history: &RetryHistory, cause: RetryCause, rules: &RetryRules) -> bool {
     match cause {
-        RetryCause::Unclear if history.parent_deadline().is_some() => false,
+        RetryCause::Unclear if history.parent_deadline(rules).is_some() => false,
         RetryCause::Unclear => {
             history.evidence.counted() >= rules.max_attempts && history.evidence.is_conclusive()
         }
@@ -196,21 +168,8 @@ fn is_at_fault(history: &RetryHistory, cause: RetryCause, rules: &RetryRules) ->
     }
 }
 
-/// Returns the end of the grace period of a record whose parent row is missing, or `None` for any
-/// other fault. The parent may be on its way, so the record is not blamed before that time.
-fn grace_end(history: &RetryHistory, fault: &Fault, rules: &RetryRules) -> Option<Instant> {
-    let last = history.last?;
-    fault
-        .is_missing_reference()
-        .then(|| last.waiting_since + rules.max_delay)
-}
-
 /// Limits the next batch of a record that can be the cause. Returns whether its batch is halved.
-pub(super) fn limit_next_batch(
-    history: &mut RetryHistory,
-    cause: RetryCause,
-    scope: FailureScope,
-) -> bool {
+fn limit_next_batch(history: &mut RetryHistory, cause: RetryCause, scope: FailureScope) -> bool {
     let may_be_cause = match cause {
         RetryCause::Unclear | RetryCause::SinkDown => true,
         // Smaller batches mean more requests, which a busy destination needs least.
@@ -249,7 +208,7 @@ fn backoff_step(
             history.busy_evidence.counted()
         }
     };
-    let needs_evidence = !history.is_at_fault && history.parent_deadline().is_none();
+    let needs_evidence = !history.is_at_fault && history.parent_deadline(rules).is_none();
     if observation.others_pass && counted >= rules.max_attempts && needs_evidence {
         return Some(EVIDENCE_STEP);
     }

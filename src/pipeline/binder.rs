@@ -452,6 +452,7 @@ fn durable(bound: &BoundConsumer, is_start: bool) -> Durable {
             .as_ref()
             .is_none_or(|stream| stream.config.removes_unsettled()),
         settles_together: config.settles_together(),
+        unsettled: usize::try_from(info.num_ack_pending).unwrap_or(usize::MAX),
         // Only the unsettled deliveries of an earlier process. The source reports those of this
         // process's earlier connections.
         left_behind: (is_start && info.num_ack_pending > 0).then(|| LeftBehind {
@@ -476,6 +477,7 @@ fn watched_durable(bound: &BoundConsumer) -> Durable {
         stream_makes_markers: false,
         stream_may_remove: false,
         settles_together: false,
+        unsettled: 0,
         left_behind: None,
     }
 }

@@ -56,6 +56,8 @@ pub struct Durable {
     /// Whether the ack policy is `all`. One acknowledgement then settles a message and all before
     /// it, so it can come much later than the write.
     pub settles_together: bool,
+    /// The deliveries that were unsettled at the time of the binding.
+    pub unsettled: usize,
     /// What was unsettled when this process bound the durable for the first time.
     pub left_behind: Option<LeftBehind>,
 }

@@ -108,7 +108,7 @@ impl FlowControl {
 
     /// Updates readiness, and returns how much can be pulled, up to `max_pull` messages.
     pub(super) fn update(&mut self, view: &FlowInputs<'_>, max_pull: usize) -> Budget {
-        let is_past_limit = view.output.is_past_limit();
+        let is_past_limit = view.output.has_given_up();
         self.health.remedies().is_past_limit = is_past_limit;
         let not_ready = self.not_ready_reasons(view);
         self.health.replace(&self.not_ready, &not_ready);
@@ -216,13 +216,17 @@ impl FlowControl {
             .then(|| ACKS_UNCONFIRMED.into());
         let problems = output.problems();
         let no_progress = problems.slow_writes.or_else(|| view.monitor.standstill());
+        let breaker = || rejection_breaker.detail().as_deref().map(Detail::from);
         let of_sink = [
             (NotReady::SinkDown, problems.sink_down),
             (NotReady::MessagesWaiting, problems.waiting_messages),
             (NotReady::SinkPlaceDown, partitions_down),
+            (
+                NotReady::TooManyRejections,
+                problems.refusals.or_else(breaker),
+            ),
         ];
         let others = [
-            (NotReady::TooManyRejections, rejection_breaker.detail()),
             (NotReady::AcksUnconfirmed, unconfirmed),
             (NotReady::CatchingUp, view.intake.catch_up().detail()),
             (NotReady::NoProgress, no_progress),

@@ -78,7 +78,7 @@ impl RunnerParts {
             .clone()
             .filter(|order| order.survives_failures());
         let checker = Checker::new(gate, max_bytes, key_order, &context, &settler, &parking);
-        let rounds = RoundExecutor::new(checker, &context, writer, attribution, &settler, &parking);
+        let rounds = RoundExecutor::new(checker, &context, writer, attribution, &settler);
         let unread_settler = UnreadSettler::new(sink, &context, &settler, &parking);
 
         Self {

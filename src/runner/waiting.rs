@@ -72,7 +72,7 @@ impl RetryWait {
             has_failed_alone: history.has_failed_alone(),
             is_for_destination: false,
             counts_attempts: history.cause() == Some(RetryCause::Unclear)
-                && history.parent_wait.is_none()
+                && !history.lacks_parent
                 && !history.was_refused,
             is_logged: false,
         }

@@ -71,6 +71,13 @@ impl Work {
         }
     }
 
+    pub(super) fn as_retry_mut(&mut self) -> Option<&mut PendingRetry> {
+        match self {
+            Self::New(_) => None,
+            Self::Again(retry) => Some(retry),
+        }
+    }
+
     /// Returns the record with its history, or `None` for a new message.
     pub(super) fn into_retry(self) -> Option<PendingRetry> {
         match self {

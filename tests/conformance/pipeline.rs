@@ -84,6 +84,7 @@ impl Pipeline {
                 stream_makes_markers: false,
                 stream_may_remove: false,
                 settles_together: false,
+                unsettled: 0,
                 left_behind: None,
             },
         };

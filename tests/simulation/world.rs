@@ -187,6 +187,7 @@ fn binding(
             stream_makes_markers: false,
             stream_may_remove: setup.stream.removes_unsettled(),
             settles_together: false,
+            unsettled: facts.ack_pending,
             left_behind,
         },
     }

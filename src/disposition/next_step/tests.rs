@@ -1,7 +1,5 @@
-use jetsink_base::reason::ReasonCode;
-
 use super::*;
-use crate::ParentWait;
+use crate::GiveUpAfter;
 use crate::evidence::Evidence;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -18,7 +16,6 @@ struct Row {
 /// The decision, with each step of the backoff as a delay of that many seconds.
 #[derive(Debug, PartialEq)]
 enum Then {
-    Refuse,
     Exhausted,
     DestinationFailed,
     Hold,
@@ -36,6 +33,7 @@ fn failure(fault: Fault) -> Row {
     let began = Instant::now();
     let mut history = RetryHistory::default();
     history.note_failure(RetryCause::of(&fault), true, 0, began);
+    history.lacks_parent = fault.is_missing_reference();
     Row {
         history,
         fault,
@@ -51,15 +49,7 @@ fn failure(fault: Fault) -> Row {
         rules: RetryRules {
             max_attempts: 5,
             max_delay: 40 * SECOND,
-            strict: false,
-            limits: WaitLimits {
-                at_fault: Some(Duration::ZERO),
-                unclear: None,
-                busy: None,
-                refused: None,
-                missing_parent: None,
-                exemption: None,
-            },
+            ..RetryRules::default()
         },
     }
 }
@@ -93,8 +83,8 @@ impl Row {
     }
 
     fn limit(mut self, seconds: u32) -> Self {
-        self.rules.limits.at_fault = Some(seconds * SECOND);
-        self.rules.limits.busy = Some(seconds * SECOND);
+        self.rules.sink.looks_like_bad_messages = true;
+        self.rules.give_up_after = Some(GiveUpAfter::Limit(seconds * SECOND));
         self
     }
 
@@ -119,9 +109,10 @@ impl Row {
 
     fn then(&self) -> Then {
         match self.step() {
-            RetryDecision::Refuse(_) => Then::Refuse,
-            RetryDecision::Exhausted(_) => Then::Exhausted,
-            RetryDecision::DestinationFailed => Then::DestinationFailed,
+            RetryDecision::DeadLetter(verdict, _) if verdict.ground() == Ground::Busy => {
+                Then::DestinationFailed
+            }
+            RetryDecision::DeadLetter(..) => Then::Exhausted,
             RetryDecision::Hold(_) => Then::Hold,
             RetryDecision::Retry { history, .. } if history.awaits == Awaits::Destination => {
                 Then::AwaitDestination
@@ -141,13 +132,8 @@ fn check<const ROWS: usize>(table: [(Row, Then); ROWS]) {
 }
 
 #[test]
-fn clear_faults_need_no_evidence() {
-    let refusal = Refusal {
-        reason: ReasonCode::SinkRefused,
-        detail: "22003".into(),
-    };
+fn only_a_sink_that_cannot_be_reached_causes_a_hold() {
     check([
-        (failure(Fault::Refused(refusal)), Then::Refuse),
         (
             down().with(|row| row.observation.is_reachable = false),
             Then::Hold,
@@ -183,7 +169,7 @@ fn a_throttled_batch_is_split_by_destination_at_once() {
 #[test]
 fn an_unclear_failure_ends_in_a_dead_letter_once_it_is_at_fault_and_has_waited() {
     let parent_is_missing = || failure(Fault::MissingReference { detail: "".into() });
-    let never = |row: &mut Row| row.rules.limits.at_fault = None;
+    let never = |row: &mut Row| row.rules.give_up_after = Some(GiveUpAfter::Never);
     let after_outage = |row: &mut Row| row.observation.clock_start = row.observation.now;
     check([
         (unclear().counted(4), retry(9, ANY)),
@@ -205,7 +191,7 @@ fn an_unclear_failure_ends_in_a_dead_letter_once_it_is_at_fault_and_has_waited()
         (unclear().counted(18).limit(30), Then::Exhausted),
         (unclear().counted(18).limit(33), retry(3, ANY)),
         (unclear().counted(18).limit(600), retry(9, ANY)),
-        (unclear().counted(18).with(never), retry(9, ANY)),
+        (unclear().counted(18).limit(1).with(never), retry(9, ANY)),
         (
             unclear().counted(18).limit(20).with(after_outage),
             retry(9, ANY),
@@ -233,20 +219,18 @@ fn down_and_slow_down_end_in_a_dead_letter_only_with_a_limit() {
 
 #[test]
 fn a_record_shares_the_fate_of_its_destination_unless_it_has_a_witness() {
+    let Row { rules, .. } = throttled().limit(0);
+    let now = Instant::now();
+    let verdict = rules.judge(Case::proven(Ground::Busy, now), Pressure::None, now);
+    let past_limit = DestinationState::PastLimit(verdict.unwrap());
     let shared = FailureScope::Shared(9);
     check([
         (
             unclear().among(shared).at(DestinationState::Failing),
             Then::AwaitDestination,
         ),
-        (
-            throttled().at(DestinationState::PastLimit),
-            Then::DestinationFailed,
-        ),
-        (
-            unclear().counted(3).at(DestinationState::PastLimit),
-            retry(9, ANY),
-        ),
+        (throttled().at(past_limit), Then::DestinationFailed),
+        (unclear().counted(3).at(past_limit), retry(9, ANY)),
     ]);
 }
 
@@ -259,8 +243,8 @@ fn a_row_without_its_parent_waits_exactly_until_its_deadline() {
     };
     let with_seconds_left = |seconds: u32| {
         orphan().with(|row| {
-            let deadline = row.observation.now + seconds * SECOND;
-            row.history.parent_wait = Some(ParentWait::Alone(deadline));
+            row.rules.give_up_after = Some(GiveUpAfter::Limit(seconds * SECOND));
+            row.history.wait = Some(Case::proven(Ground::MissingParent, row.observation.now));
         })
     };
     let strict = orphan().counted(0).with(|row| {
@@ -273,4 +257,26 @@ fn a_row_without_its_parent_waits_exactly_until_its_deadline() {
         (with_seconds_left(3), retry(3, ANY)),
         (strict, retry(2, ANY)),
     ]);
+}
+
+#[test]
+fn a_plain_limit_counts_only_failures_alone_and_outside_of_a_stop() {
+    for (scope, limit, expected) in [
+        (FailureScope::OnlyRecord, Some(3), &[1, 2][..]),
+        (FailureScope::OwnResult, Some(3), &[1, 2]),
+        (FailureScope::Shared(8), Some(3), &[1; 5]),
+        (FailureScope::OnlyRecord, None, &[1; 5]),
+    ] {
+        let (rules, now) = (RetryRules::default(), Instant::now());
+        let mut history = RetryHistory::default();
+        let delays_until_the_letter = (0..5).map_while(|_| {
+            let step = step_after_attempt(history, scope, limit, &rules, now, |step| step * SECOND);
+            let RetryDecision::Retry { history: next, due } = step else {
+                return None;
+            };
+            history = next;
+            Some((due - now).as_secs())
+        });
+        assert_eq!(Vec::from_iter(delays_until_the_letter), expected);
+    }
 }

@@ -89,6 +89,7 @@ impl Runner {
             let (publish_queue, sink) = *unstarted;
             self.start_background_tasks(publish_queue, sink);
             self.output.begin_routine_probe(now);
+            self.output.inherit(durable.unsettled);
         }
         self.start_due_requests();
     }

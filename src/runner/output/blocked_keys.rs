@@ -3,9 +3,13 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use jetsink_delivery::{NewerWrites, Origin, WeakKeyClaim};
-use jetsink_disposition::{Absence, AbsenceEvidence, DEFAULT_LIMIT, GiveUpAfter, MAX_IN_A_ROW};
+use jetsink_disposition::{
+    Absence, AbsenceEvidence, Case, DEFAULT_LIMIT, GiveUpAfter, Ground, MAX_IN_A_ROW, Pressure,
+    RetryHistory, RetryRules,
+};
 use tokio::time::Instant;
 
 use super::round::{Bypass, HeldAck};
@@ -14,46 +18,76 @@ use crate::work::{PendingRetry, Work};
 
 impl Output {
     /// Shortens the default wait of a blocked key.
-    pub(crate) const fn note_backfill(&mut self) {
-        self.bypass_rule.note_backfill();
+    pub(crate) fn note_backfill(&self) {
+        self.rounds
+            .attribution
+            .is_backfill
+            .store(true, Ordering::Relaxed);
     }
 
     /// Takes the followers of one record of this batch whose bypass is due. One bypass in a round
     /// is enough, since each can be slow. The blocked keys take turns.
     pub(super) fn take_bypass(&mut self, batch: &mut [Work]) -> Option<Bypass> {
-        if self.queues.followers.is_empty() || !self.may_bypass() {
+        let settings = &self.context.settings;
+        // In a larger batch of a strict lane, the newer messages are sent anyway.
+        let is_lane_blocked = settings.strict && batch.len() == 1;
+        let is_key_blocked = settings.orders_only_keys() && !self.queues.followers.is_empty();
+        if self.phase != OutputPhase::Running || !(is_lane_blocked || is_key_blocked) {
             return None;
         }
-        let key_order = self.queues.key_order.as_ref()?;
-        let now = Instant::now();
-        let retries = batch.iter_mut().filter_map(|work| match work {
-            Work::Again(retry) => Some(retry),
-            Work::New(_) => None,
-        });
-        let mut due =
-            Vec::from_iter(retries.filter(|retry| self.bypass_rule.is_due(&retry.history, now)));
-        due.sort_by_key(|retry| retry.history.next_bypass);
-        due.into_iter().find_map(|blocker| {
-            let followers = &mut self.queues.followers;
-            let next = key_order.take_next_followers(&blocker.record, followers, MAX_IN_A_ROW);
-            (!next.is_empty()).then(|| {
+        let (rules, now) = (self.rounds.attribution.rules(), Instant::now());
+        let with_verdict = |work| {
+            let retry = Work::as_retry_mut(work)?;
+            let case = self.case_of_bypass(&retry.history, &rules, now)?;
+            Some((retry, case, rules.judge(case, Pressure::None, now)?))
+        };
+        let mut due = Vec::from_iter(batch.iter_mut().filter_map(with_verdict));
+        due.sort_by_key(|(retry, ..)| retry.history.next_bypass);
+        due.into_iter().find_map(|(blocker, case, verdict)| {
+            let followers = self.queues.take_behind(&blocker.record, MAX_IN_A_ROW);
+            (!followers.is_empty()).then(|| {
                 // No other record may delay the bypass after the blocker's failure.
                 blocker.history.max_batch_size = 1;
                 Bypass {
                     blocker: blocker.record.identity(),
-                    followers: next.into_iter().map(Work::from).collect(),
+                    followers,
+                    since: case.since,
+                    verdict,
                 }
             })
         })
     }
 
-    /// False if a dead letter could lose its message, or if `delivery.retry.limit` ends the wait.
-    fn may_bypass(&self) -> bool {
+    /// Returns the case that a successful bypass would prove against a record with this history.
+    fn case_of_bypass(
+        &self,
+        history: &RetryHistory,
+        rules: &RetryRules,
+        now: Instant,
+    ) -> Option<Case> {
         let settings = &self.context.settings;
-        self.phase == OutputPhase::Running
-            && settings.orders_only_keys()
-            && settings.retry.limit.is_none()
-            && self.rounds.settler.dead_letters_preserve_messages()
+        let incidents = *self.rounds.attribution.incidents.lock();
+        if history.next_bypass.is_some_and(|next| now < next) {
+            return None;
+        }
+        if history.was_refused {
+            // Without this test, one bad message at a start would wait like a whole outage.
+            let has_no_letter_due = self.context.unacked.usage().parked.messages == 0;
+            let is_due = incidents.refusals.is_unconfirmed() && has_no_letter_due;
+            return is_due.then(|| Case::proven(Ground::Refused, now));
+        }
+        let limit = rules
+            .limit(Ground::BlockedKey)
+            .filter(|_| settings.retry.limit.is_none())?;
+        let own = history.blocking_since()?;
+        let is_last_attempt = u32::from(history.failures_alone) + 1 >= rules.max_attempts;
+        Some(match incidents.blocked_keys.began(Some(limit), now) {
+            _ if is_last_attempt && settings.limits_only_attempts => {
+                Case::proven(Ground::Attempts, own)
+            }
+            Some(shared) if is_last_attempt => Case::proven(Ground::BlockedKey, own.min(shared)),
+            Some(_) | None => Case::proven(Ground::BlockedKey, own),
+        })
     }
 
     /// Acknowledges the held messages before which everything of their key is settled.
@@ -91,7 +125,7 @@ impl Output {
         }
         self.settle_replaced_deletes();
         let lanes = &self.queues.lanes;
-        let limit = GiveUpAfter::limit_or(self.context.settings.give_up_after, DEFAULT_LIMIT);
+        let limit = GiveUpAfter::limit_or(self.context.settings.give_up_after, Some(DEFAULT_LIMIT));
         let is_outage = self.scheduler.nothing_succeeds() && self.may_fail_again();
         let evidence = AbsenceEvidence {
             success_began: self.rounds.attribution.write_stats.lock().success_began,

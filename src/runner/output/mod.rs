@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use jetsink_delivery::{Committed, Received, Skipped};
 use jetsink_diagnostics::Detail;
-use jetsink_disposition::{BypassRule, Fault};
+use jetsink_disposition::Fault;
 use jetsink_telemetry::BatchEnd;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -47,7 +47,6 @@ pub(super) struct Output {
     queues: Queues,
     hold: Hold,
     scheduler: RetryScheduler,
-    bypass_rule: BypassRule,
     held_acks: Vec<HeldAck>,
     /// The timer for giving stuck messages to other daemons.
     handover: Handover,
@@ -127,11 +126,6 @@ impl Output {
             ),
             hold: Hold::new(writer, context),
             scheduler: RetryScheduler::new(writer.sink_name(), write_stats, context),
-            bypass_rule: BypassRule::new(
-                settings.give_up_after,
-                settings.max_attempts,
-                settings.limits_only_attempts,
-            ),
             held_acks: Vec::new(),
             handover: Handover::default(),
             wait_report: WaitReport::new(context, Instant::now()),
@@ -157,7 +151,18 @@ impl Output {
     pub(super) fn bind(&mut self, batch_size: usize, ack_wait: Duration, now: Instant) {
         self.set_batch_size(batch_size);
         self.handover.bind(ack_wait, now);
-        self.rounds.refusals.note_new_binding();
+        // Another durable can deliver the same sequences again.
+        self.rounds.attribution.incidents.lock().forget_witnesses();
+    }
+
+    /// Takes over from a process that has left this many messages unsettled.
+    pub(super) fn inherit(&self, unsettled: usize) {
+        self.rounds
+            .attribution
+            .incidents
+            .lock()
+            .refusals
+            .inherit(unsettled);
     }
 
     pub(super) fn set_batch_size(&mut self, batch_size: usize) {
@@ -432,10 +437,7 @@ impl Output {
         if outcome.committed {
             self.hold.note_commit();
         }
-        if let Some(stored) = outcome.bypassed_by {
-            self.bypass_rule.note_success(now);
-            self.held_acks.push(stored);
-        }
+        self.held_acks.extend(outcome.bypassed_by);
         if outcome.is_cut_short {
             self.phase = OutputPhase::OutOfTime;
         }

@@ -7,12 +7,16 @@
 use std::sync::Arc;
 
 use jetsink_diagnostics::{Detail, KnownCause};
-use jetsink_disposition::RetryCause;
+use jetsink_disposition::{Ground, RetryCause};
 use tokio::time::Instant;
 
 use super::Output;
 use crate::modes::ActiveModes;
 use crate::retry::{HoldReason, describe_parent_wait};
+
+/// What readiness says once jetsink has given up on a sink that refuses everything.
+const PAST_LIMIT_TEXT: &str = "the sink refuses nearly every message, and delivery.give_up_after has passed: \
+    refused messages become dead letters at once, until the sink or the producer is repaired";
 
 /// Advice for readiness. Messages with unclear errors can fill the memory, and then no good message
 /// can show that the sink works.
@@ -57,6 +61,7 @@ pub(crate) struct OutputStatus {
 /// Why the output is not ready, in words for operators.
 pub(crate) struct OutputProblems {
     pub(crate) sink_down: Option<Detail>,
+    pub(crate) refusals: Option<Detail>,
     pub(crate) waiting_messages: Option<Detail>,
     pub(crate) slow_writes: Option<Arc<str>>,
 }
@@ -94,15 +99,20 @@ impl Output {
 
     /// Returns whether messages wait for the repair of a sink that responds, and refuses them.
     pub(crate) fn waits_after_refusals(&self) -> bool {
-        let refusals = &self.rounds.refusals;
-        self.hold.reason() != Some(HoldReason::Outage)
-            && refusals.is_open()
-            && !refusals.has_given_up()
+        let is_open = self.rounds.attribution.incidents.lock().refusals.is_open();
+        is_open && self.hold.reason() != Some(HoldReason::Outage) && !self.has_given_up()
     }
 
     /// Returns whether the wait after refusals has ended, and the sink has stored nothing since.
     pub(crate) fn has_given_up(&self) -> bool {
-        self.rounds.refusals.has_given_up()
+        let incidents = *self.rounds.attribution.incidents.lock();
+        if !incidents.refusals.is_open() {
+            return false;
+        }
+        let (rules, now) = (self.rounds.attribution.rules(), Instant::now());
+        let began = incidents.refusals_began(&rules, now);
+        let deadline = began.and_then(|began| rules.deadline(Ground::RefusedRun, began));
+        deadline.is_some_and(|deadline| deadline <= now)
     }
 
     /// Returns the modes that the output itself enters and leaves.
@@ -184,7 +194,7 @@ impl Output {
         let is_sink_down = self.hold.sink_down().is_some();
         let pacer = self.rounds.writer.pacer();
         let pause = self.pause_end();
-        let exemption = || self.rounds.attribution.rules().limits.exemption;
+        let exemption = || self.rounds.attribution.rules().exemption;
         self.wait_report
             .refresh(pacer, is_sink_down, !status.can_write(), pause, exemption);
     }
@@ -194,18 +204,12 @@ impl Output {
         self.rounds.writer.check_speed();
     }
 
-    /// Whether the sink counts as down only because it refuses every message, and jetsink has given
-    /// up on it.
-    pub(crate) fn is_past_limit(&self) -> bool {
-        self.rounds.refusals.past_limit().is_some() && self.sink_down().is_none()
-    }
-
     /// The texts for readiness.
     pub(crate) fn problems(&self) -> OutputProblems {
-        let past_limit = || self.rounds.refusals.past_limit().map(Detail::from);
         let waiting = self.wait_report.text();
         OutputProblems {
-            sink_down: self.sink_down().or_else(past_limit),
+            sink_down: self.sink_down(),
+            refusals: self.refusals(),
             waiting_messages: waiting.map(|text| self.with_parent_advice(&text).unwrap_or(text)),
             slow_writes: self.rounds.writer.slow_writes(),
         }
@@ -215,19 +219,37 @@ impl Output {
     /// parent.
     fn with_parent_advice(&self, text: &Detail) -> Option<Detail> {
         let mut retries = self.queues.pending_retries();
-        retries
-            .any(|retry| retry.history.parent_wait.is_some())
-            .then(|| {
-                let limits = self.rounds.attribution.rules().limits;
-                text.reworded(format!("{text}; {}", describe_parent_wait(&limits)))
-            })
+        retries.any(|retry| retry.history.lacks_parent).then(|| {
+            let rules = self.rounds.attribution.rules();
+            text.reworded(format!("{text}; {}", describe_parent_wait(&rules)))
+        })
     }
 
-    /// Returns the text for readiness while the sink is down, or new messages fail and none is
-    /// stored.
+    /// Returns the text for readiness during the wait after refusals, and once that has ended.
+    fn refusals(&self) -> Option<Detail> {
+        if self.has_given_up() {
+            return Some(PAST_LIMIT_TEXT.into());
+        }
+        let refusals = self.rounds.attribution.incidents.lock().refusals;
+        let waits = self.waits_after_refusals() && !refusals.is_unconfirmed();
+        let is_reported = waits && self.is_last_error_clear() && self.may_fail_again();
+        is_reported.then(|| self.scheduler.last_error())?
+    }
+
+    fn is_last_error_clear(&self) -> bool {
+        self.rounds
+            .attribution
+            .write_stats
+            .lock()
+            .is_last_error_clear
+    }
+
+    /// Returns the text for readiness while messages wait without limit: the sink is down, or new
+    /// messages fail and none is stored.
     fn sink_down(&self) -> Option<Detail> {
         self.hold.sink_down().or_else(|| {
-            let seems_down = self.scheduler.health().seems_down || self.waits_after_refusals();
+            let seems_down = (self.scheduler.health().seems_down || self.waits_after_refusals())
+                && !self.is_last_error_clear();
             // The failed messages may have gone to other daemons.
             let still_fails = seems_down && self.may_fail_again();
             if !still_fails {

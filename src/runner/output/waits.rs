@@ -10,7 +10,7 @@
 
 use std::sync::Arc;
 
-use jetsink_disposition::RetryCause;
+use jetsink_disposition::{Ground, RetryCause, Verdict};
 use tokio::time::Instant;
 
 use super::{FinishedTask, Output, OutputPhase};
@@ -37,37 +37,25 @@ impl Output {
             && is_end_of_backfill
             && !self.status().has_batches
             && self.running.late_requests() == 0;
-        let still_waits = self.rounds.refusals.still_waits(now);
+        let incidents = *self.rounds.attribution.incidents.lock();
         let has_followers = self.followers_in_waiting_room() > 0;
-        let (given_up, at_fault) = self.with_waiting_records(now, |records| {
-            records.retry_after_wait(still_waits);
+        let condemned = self.with_waiting_records(now, |records| {
+            records.retry_after_wait(&incidents);
             records.release_recovered();
             records.join_backlogs();
-            let given_up = records.take_given_up();
-            let mut at_fault = records.make_room(is_room_needed);
-            if has_followers {
-                for retry in &at_fault {
-                    records
-                        .write_stats
-                        .destinations
-                        .note_given_up(retry.record.destination(), now);
-                }
+            let mut condemned = records.take_given_up();
+            let evicted = records.make_room(is_room_needed);
+            for (retry, verdict) in evicted.iter().filter(|_| has_followers) {
+                let destinations = &mut records.write_stats.destinations;
+                destinations.note_given_up(retry.record.destination(), *verdict, now);
             }
+            condemned.extend(evicted);
             if is_backfill_blocked {
-                at_fault.extend(records.take_if_all_are_at_fault());
+                condemned.extend(records.take_last_work());
             }
-            (given_up, at_fault)
+            condemned
         });
-        let (exhausted, others): (Vec<_>, Vec<_>) = at_fault.into_iter().partition(|retry| {
-            retry.history.is_at_fault && retry.history.cause() == Some(RetryCause::Unclear)
-        });
-        for retry in given_up.into_iter().chain(others) {
-            self.rounds
-                .attribution
-                .verdicts
-                .destination_failed(retry.record);
-        }
-        self.exhaust(exhausted);
+        self.carry_out(condemned);
     }
 
     /// Gives up on the oldest records that queue for a failed destination, if their memory is
@@ -92,14 +80,14 @@ impl Output {
         let doomed = followers.iter().filter_map(|(identity, retry)| {
             Some((*identity, errors.get(&retry.record.claimed_key()?)?))
         });
-        for (identity, error) in doomed
+        for (identity, (verdict, error)) in doomed
             .take(self.queues.lanes.batch_size())
             .collect::<Vec<_>>()
         {
             if let Some(retry) = followers.remove(&identity) {
                 attribution
                     .verdicts
-                    .destination_failed_with(retry.record, error);
+                    .destination_failed(retry.record, *verdict, error);
             }
         }
     }
@@ -133,21 +121,28 @@ impl Output {
         })
     }
 
-    /// Makes dead letters of records that are at fault, unless the sink has them.
-    fn exhaust(&mut self, at_fault: Vec<PendingRetry>) {
-        if at_fault.is_empty() {
+    /// Makes dead letters of these records, unless the sink has them.
+    fn carry_out(&mut self, condemned: Vec<(PendingRetry, Verdict)>) {
+        if condemned.is_empty() {
             return;
         }
         let rounds = Arc::clone(&self.rounds);
-        let with_error =
-            |retry: PendingRetry| (rounds.attribution.verdicts.take_error(&retry.record), retry);
-        let at_fault: Vec<_> = at_fault.into_iter().map(with_error).collect();
+        // The loop must no longer count these records as waiting.
+        let verdicts = &rounds.attribution.verdicts;
+        let errors = Vec::from_iter(
+            condemned
+                .iter()
+                .map(|(retry, _)| verdicts.take_error(&retry.record)),
+        );
         self.tasks.spawn(async move {
             let mut stored = Vec::new();
             let mut undecided = Vec::new();
-            for (error, mut retry) in at_fault {
+            for ((mut retry, verdict), error) in condemned.into_iter().zip(errors) {
                 let verdicts = &rounds.attribution.verdicts;
-                match verdicts.exhaust(retry.record, &retry.history, &error).await {
+                match verdicts
+                    .carry_out(retry.record, verdict, &retry.history, &error)
+                    .await
+                {
                     Exhaustion::Rejected => {}
                     Exhaustion::Stored(committed) => stored.push(committed),
                     Exhaustion::Undecided(record) => {
@@ -204,7 +199,7 @@ impl Output {
         let attribution = &self.rounds.attribution;
         let rules = attribution.rules();
         let deadline = first_deadline(&self.queues, &attribution.write_stats.lock(), &rules);
-        match (rules.limits.exemption, deadline) {
+        match (rules.exemption, deadline) {
             (Some(exemption), _) => Some(PauseEnd::NoLimit(Some(exemption))),
             (None, Some(deadline)) => Some(PauseEnd::Limit(deadline)),
             // The retries are still gathering evidence, which will end the pause.
@@ -232,7 +227,7 @@ impl Output {
         let attribution = &self.rounds.attribution;
         let rules = attribution.rules();
         let is_ack_all = self.rounds.settler.is_ack_all();
-        let has_limit = rules.limits.busy.is_some();
+        let has_limit = rules.limit(Ground::Busy).is_some();
         if !self
             .scheduler
             .needs_witness(&self.queues, is_ack_all, has_limit)

@@ -209,6 +209,16 @@ impl Lanes {
         Some(work)
     }
 
+    /// Takes up to `count` messages from the front of this subject's lane.
+    pub(crate) fn take_first(&mut self, subject: &str, count: usize) -> Vec<Work> {
+        let Some(lane) = self.lane_of(subject) else {
+            return Vec::new();
+        };
+        let work = Vec::from_iter(lane.queue.drain(..count.min(lane.queue.len())));
+        lane.bytes = lane.queue.iter().map(|work| work.envelope().weight()).sum();
+        work
+    }
+
     /// Whether the last message of each lane was delivered before. False if the lanes are empty.
     pub(crate) fn ends_with_redelivery(&self) -> bool {
         let mut newest = self.lanes.iter().filter_map(|lane| lane.queue.back());

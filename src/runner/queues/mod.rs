@@ -9,7 +9,7 @@ mod lanes;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use jetsink_delivery::{Received, SinkLimits};
+use jetsink_delivery::{Admitted, Received, SinkLimits};
 use jetsink_disposition::{Absence, Awaits, Destination, RetryCause};
 use tokio::time::Instant;
 
@@ -141,6 +141,17 @@ impl Queues {
         self.lanes
             .put_first(untried.into_iter().map(Work::from).collect(), now);
         self.put_back(failed.into_iter().map(Work::from).collect());
+    }
+
+    /// Takes the next `count` messages that must not overtake this record.
+    pub(super) fn take_behind(&mut self, record: &Admitted, count: usize) -> Vec<Work> {
+        match &self.key_order {
+            Some(key_order) if !self.strict => {
+                let next = key_order.take_next_followers(record, &mut self.followers, count);
+                next.into_iter().map(Work::from).collect()
+            }
+            Some(_) | None => self.lanes.take_first(&record.envelope().subject, count),
+        }
     }
 
     /// Takes the `wanted` messages from all queues.

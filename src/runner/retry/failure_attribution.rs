@@ -1,5 +1,5 @@
 //! Gathers the evidence about the failures of one write, and carries out what
-//! [`next_step`] decides (docs/internals/guarantees.md#blame).
+//! [`next_step`] decides (docs/internals/guarantees.md#failed-writes).
 //!
 //! A failure can lie with the record, its destination or the whole sink. It counts against the
 //! record only if it has a *witness*: another message that was stored since the previous try. The
@@ -8,6 +8,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use jetsink_base::log_throttle::LogThrottle;
@@ -16,15 +17,15 @@ use jetsink_diagnostics::{Detail, KnownCause};
 use jetsink_disposition::backpressure::DeferReason;
 use jetsink_disposition::{
     Absence, Awaits, Destination, DestinationState, Exemption, FailureScope, Fault, FirstTries,
-    RetryCause, RetryDecision, RetryHistory, RetryLimit, RetryRules, Symptom, WaitLimits,
-    next_step, step_after_hold_back,
+    Ground, RetryCause, RetryDecision, RetryHistory, RetryRules, Symptom, Verdict, next_step,
+    step_after_attempt, step_after_hold_back,
 };
 use jetsink_message::envelope::Identity;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tracing::{debug, info, warn};
 
-use super::refusals::{self, FailedRecords};
+use super::incidents::{FailedRecords, Incidents};
 use super::verdicts::{Exhaustion, Verdicts};
 use super::write_stats::{OUTAGE_THRESHOLD, RecordFailure, WriteStats};
 use crate::context::RunnerContext;
@@ -39,6 +40,8 @@ use crate::writer::SinkWriter;
 /// Decides what follows from failed writes. All rounds share it.
 pub(crate) struct FailureAttribution {
     pub(crate) write_stats: Arc<Mutex<WriteStats>>,
+    pub(crate) incidents: Mutex<Incidents>,
+    pub(crate) is_backfill: AtomicBool,
     /// Makes dead letters of the records that jetsink gives up on.
     pub(crate) verdicts: Verdicts,
     /// The keys whose newer records must wait. `None` unless each key keeps its order.
@@ -48,7 +51,6 @@ pub(crate) struct FailureAttribution {
     context: Arc<RunnerContext>,
     writer: Arc<SinkWriter>,
     settler: Arc<Settler>,
-    parking: Arc<Parking>,
 }
 
 /// The facts about a write that are needed to assess its failures.
@@ -147,13 +149,14 @@ impl FailureAttribution {
     ) -> Self {
         Self {
             write_stats: Arc::new(Mutex::new(WriteStats::new(Instant::now()))),
+            incidents: Mutex::default(),
+            is_backfill: AtomicBool::new(false),
             verdicts: Verdicts::new(writer, parking, context),
             key_order: KeyOrder::new(writer.sink(), &context.settings).map(Arc::new),
             log_throttle: LogThrottle::default(),
             context: Arc::clone(context),
             writer: Arc::clone(writer),
             settler: Arc::clone(settler),
-            parking: Arc::clone(parking),
         }
     }
 
@@ -166,16 +169,14 @@ impl FailureAttribution {
         } else {
             (!preserves_messages).then_some(Exemption::WouldLosePayload)
         };
-        let mut limits =
-            WaitLimits::new(settings.give_up_after, settings.partial_outages, exemption);
-        if settings.strict && settings.partial_outages.requires_matches {
-            limits.missing_parent = Some(settings.retry.max);
-        }
         RetryRules {
             max_attempts: settings.max_attempts,
             max_delay: settings.retry.max,
             strict: settings.strict,
-            limits,
+            give_up_after: settings.give_up_after,
+            sink: settings.partial_outages,
+            exemption,
+            is_backfill: self.is_backfill.load(Ordering::Relaxed),
         }
     }
 
@@ -199,21 +200,13 @@ impl FailureAttribution {
         }
     }
 
-    /// Returns `delivery.retry.limit` if that setting decides about this failure.
-    fn retry_limit(
-        &self,
-        write: &AssessedWrite<'_>,
-        record: &Admitted,
-        fault: &Fault,
-    ) -> Option<RetryLimit> {
-        let attempts = self.context.settings.retry.limit?;
-        let applies = RetryLimit::covers(fault, &write.history(record.identity()))
-            && self.settler.dead_letters_preserve_messages();
-        let is_stopping = self.context.binding.is_rebinding_forbidden();
-        applies.then(|| RetryLimit {
-            attempts,
-            is_counting: !is_stopping && !self.settler.freeze().is_recovering(),
-        })
+    /// Returns whether `delivery.retry.limit` decides about this failure. Missing parent rows have
+    /// their own wait.
+    fn counts_attempts(&self, fault: &Fault) -> bool {
+        self.context.settings.retry.limit.is_some()
+            && fault.is_unclear()
+            && !fault.is_missing_reference()
+            && self.settler.dead_letters_preserve_messages()
     }
 
     /// Adds a write to the write statistics, and decides about each record that it has not stored.
@@ -230,7 +223,7 @@ impl FailureAttribution {
             return assessment;
         }
         let mut sink_wide = self.sink_wide_failures(&failed);
-        sink_wide.retain(|(record, fault)| self.retry_limit(write, record, fault).is_none());
+        sink_wide.retain(|(_, fault)| !self.counts_attempts(fault));
         assessment.has_failure = !failed.is_empty();
         assessment.may_be_outage = !sink_wide.is_empty();
         let mut is_reachable = true;
@@ -267,23 +260,18 @@ impl FailureAttribution {
                 });
                 continue;
             }
-            let step = match self.retry_limit(write, &record, &fault) {
-                Some(limit) => {
-                    self.count_attempt(limit, write, &record, &fault, &mut write_context)
-                }
-                None => self.decide(write, &record, &fault, &mut write_context),
+            let step = if self.counts_attempts(&fault) {
+                self.count_attempt(write, &record, &fault, &mut write_context)
+            } else {
+                self.decide(write, &record, &fault, &mut write_context)
             };
             self.carry_out(record, step, &fault, &mut assessment).await;
         }
         for (record, defer_reason) in held_back {
             let history = write.history(record.identity());
-            self.hold_back(
-                record,
-                history,
-                defer_reason,
-                &mut write_context,
-                &mut assessment,
-            );
+            let step = self.hold_back(&record, history, defer_reason, &mut write_context);
+            self.carry_out(record, step, &Fault::Deferred, &mut assessment)
+                .await;
         }
         assessment
     }
@@ -350,7 +338,7 @@ impl FailureAttribution {
     /// the sink. After a restart the server delivers those first, so a redelivered message says
     /// nothing either if the sink has other destinations, or has stored other messages.
     fn note_outage(&self, write: &AssessedWrite<'_>, failed: &[&(Admitted, Fault)]) {
-        let now = Instant::now();
+        let (rules, now) = (self.rules(), Instant::now());
         let mut write_stats = self.write_stats.lock();
         let explains_failure =
             |history: &RetryHistory| history.may_be_bad || history.is_throttled_alone();
@@ -376,8 +364,11 @@ impl FailureAttribution {
             .map(|(_, fault)| write_stats.weight_of(RetryCause::of(fault), now));
         let weight = weights.max().unwrap_or(0);
         write_stats.add_failed_write(weight, now);
-        if let Some((_, fault)) = failed.first() {
+        if let Some((record, fault)) = failed.first() {
+            let history = write.history(record.identity());
             write_stats.last_error = Some(fault.into());
+            write_stats.is_last_error_clear =
+                history.was_refused || history.parent_deadline(&rules).is_some();
         }
     }
 
@@ -388,7 +379,7 @@ impl FailureAttribution {
             let history = write.history(record.identity());
             fault.is_unclear()
                 && history.may_be_bad
-                && history.parent_deadline().is_none()
+                && history.parent_deadline(&self.rules()).is_none()
                 && !self
                     .write_stats
                     .lock()
@@ -449,7 +440,6 @@ impl FailureAttribution {
     /// the record's destination, whose other messages keep their own attempts.
     fn count_attempt(
         &self,
-        limit: RetryLimit,
         write: &AssessedWrite<'_>,
         record: &Admitted,
         fault: &Fault,
@@ -460,7 +450,10 @@ impl FailureAttribution {
         let successes = self.write_stats.lock().successes;
         let mut history = write.history(record.identity());
         history.note_failure(RetryCause::Unclear, is_alone, successes, now);
-        let is_attempt = is_alone && limit.is_counting;
+        let is_stopping = self.context.binding.is_rebinding_forbidden();
+        let is_counting = !is_stopping && !self.settler.freeze().is_recovering();
+        let limit = self.context.settings.retry.limit.filter(|_| is_counting);
+        let is_attempt = is_alone && is_counting;
         self.context
             .metrics
             .attempts_counted
@@ -472,7 +465,8 @@ impl FailureAttribution {
         );
         self.context.unacked.note_waiting(record.identity(), wait);
         let scope = write.scope_of(record, write_context.shared_failures);
-        limit.next_step(history, scope, now, |step| {
+        let rules = write_context.rules;
+        step_after_attempt(history, scope, limit, &rules, now, |step| {
             write_context.delay(step, &self.context)
         })
     }
@@ -532,36 +526,31 @@ impl FailureAttribution {
         let is_own_failure = failure.is_reachable && !matches!(scope, FailureScope::Shared(_));
         if is_own_failure
             && history.failures == 1
-            && self.has_queued_past_limit(record, cause, &write_context.rules)
+            && let Some(verdict) = self.verdict_while_queued(record, cause, &write_context.rules)
         {
-            return RetryDecision::DestinationFailed;
+            return RetryDecision::DeadLetter(verdict, history);
         }
         let rules = write_context.rules;
         let delay_of = |step| write_context.delay(step, &self.context);
         next_step(history, fault, &observation, &rules, delay_of)
     }
 
-    /// Returns whether jetsink has given up on the record's destination while the record was queued
-    /// behind older ones. Such a record gets a single try, so that the limit does not begin again
-    /// for each.
-    fn has_queued_past_limit(
+    /// Returns the verdict if jetsink has given up on the record's destination while the record was
+    /// queued behind older ones. Such a record gets a single try, so that the limit does not begin
+    /// again for each.
+    fn verdict_while_queued(
         &self,
         record: &Admitted,
         cause: RetryCause,
         rules: &RetryRules,
-    ) -> bool {
-        let has_limit = cause == RetryCause::Unclear || rules.limits.busy.is_some();
+    ) -> Option<Verdict> {
+        let has_limit = cause == RetryCause::Unclear || rules.limit(Ground::Busy).is_some();
         if !has_limit || !self.context.settings.has_key_queues() {
-            return false;
+            return None;
         }
-        let key_order = self.key_order.as_ref();
-        let queued_since = key_order.and_then(|key_order| key_order.claimed_since(record));
-        queued_since.is_some_and(|since| {
-            self.write_stats
-                .lock()
-                .destinations
-                .confirm_given_up(record.destination(), since)
-        })
+        let queued_since = self.key_order.as_ref()?.claimed_since(record)?;
+        let destinations = &mut self.write_stats.lock().destinations;
+        destinations.confirm_given_up(record.destination(), queued_since)
     }
 
     /// Carries out the decision about a record: rejects the record, or adds it to the assessment.
@@ -579,11 +568,14 @@ impl FailureAttribution {
             "the record is not committed"
         );
         match step {
-            RetryDecision::Refuse(refusal) => refusals::reject(&self.parking, record, refusal),
-            RetryDecision::Exhausted(history) => {
+            RetryDecision::DeadLetter(verdict, history) => {
+                if matches!(verdict.ground(), Ground::Destination | Ground::Busy) {
+                    self.write_stats.lock().note_limit_reached();
+                }
+                let error = self.verdicts.last_error(&record);
                 match self
                     .verdicts
-                    .exhaust(record, &history, fault.detail())
+                    .carry_out(record, verdict, &history, &error)
                     .await
                 {
                     Exhaustion::Rejected => {}
@@ -595,7 +587,6 @@ impl FailureAttribution {
                     }),
                 }
             }
-            RetryDecision::DestinationFailed => self.destination_failed(record),
             RetryDecision::Hold(history) => {
                 assessment.hold.get_or_insert_with(|| fault.into());
                 assessment.waiting.push(PendingRetry {
@@ -607,7 +598,7 @@ impl FailureAttribution {
             RetryDecision::Retry { history, due } => {
                 let stays = self.context.settings.temporary_failure_action
                     == TemporaryFailureAction::HoldBatch
-                    || RetryCause::of(fault) == RetryCause::SinkDown
+                    || matches!(fault, Fault::SinkDown { .. } | Fault::Deferred)
                     || history.awaits == Awaits::Destination
                     || !self.settler.may_nak(&identity);
                 let list = if stays {
@@ -628,12 +619,11 @@ impl FailureAttribution {
     /// of its destination.
     fn hold_back(
         &self,
-        record: Admitted,
+        record: &Admitted,
         mut history: RetryHistory,
         defer_reason: DeferReason,
         write_context: &mut WriteContext,
-        assessment: &mut FailureAssessment,
-    ) {
+    ) -> RetryDecision {
         let destination = record.destination();
         let (symptom, detail) = match defer_reason {
             DeferReason::Share(_) => (None, "its destination has reached its limit of requests"),
@@ -675,19 +665,7 @@ impl FailureAttribution {
         self.context.unacked.with_waiting(|waiting| {
             waiting.insert_unsent(record.identity(), wait.for_destination(is_destination_down));
         });
-        match step_after_hold_back(history, write_context.now + defer_reason.delay(), state) {
-            Some((history, due)) => assessment.waiting.push(PendingRetry {
-                record,
-                history,
-                due,
-            }),
-            None => self.destination_failed(record),
-        }
-    }
-
-    fn destination_failed(&self, record: Admitted) {
-        self.write_stats.lock().note_limit_reached();
-        self.verdicts.destination_failed(record);
+        step_after_hold_back(history, write_context.now + defer_reason.delay(), state)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Looks after the records that wait while others are stored: tries the destinations that fail,
 //! and ends waits whose limit has passed or whose room is needed
-//! (docs/internals/guarantees.md#giving-up).
+//! (docs/internals/guarantees.md#failed-writes).
 //!
 //! The records of a failing destination wait in its *backlog*, from which single records are sent
 //! as *trials*. A failure counts only if it has a *witness*: another message that was stored since
@@ -9,9 +9,10 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
-use jetsink_disposition::{Awaits, ParentWait, RetryCause, RetryHistory, RetryRules};
+use jetsink_disposition::{Awaits, Ground, Pressure, RetryHistory, RetryRules, Verdict};
 use tokio::time::Instant;
 
+use super::incidents::Incidents;
 use super::scheduler::MAX_WRITES_PER_ROUND;
 use super::write_stats::{LimitReached, WriteStats};
 use crate::delays::Delays;
@@ -79,23 +80,22 @@ impl WaitingRecords<'_> {
     }
 
     /// Takes the records of the destinations that jetsink has given up.
-    pub(crate) fn take_given_up(&mut self) -> Vec<PendingRetry> {
+    pub(crate) fn take_given_up(&mut self) -> Vec<(PendingRetry, Verdict)> {
+        let destinations = &self.write_stats.destinations;
+        // The start of the wait decides. At a slow sink, the same record can be in flight as a
+        // trial at every verdict, so its last failure would always be too recent.
+        let verdict_on = |retry: &PendingRetry| {
+            destinations.given_up(
+                retry.record.destination(),
+                retry.history.last?.waiting_since,
+            )
+        };
         let mut taken = Vec::new();
-        for (destination, records) in &mut self.queues.backlogs {
-            if let Some(given_up_at) = self.write_stats.destinations.given_up_at(*destination) {
-                // The start of the wait decides. At a slow sink, the same record can be in flight
-                // as a trial at every verdict, so its last failure would always be too recent.
-                let has_waited = |retry: &mut PendingRetry| {
-                    retry
-                        .history
-                        .last
-                        .is_some_and(|last| last.waiting_since <= given_up_at)
-                };
-                taken.extend(records.extract_if(.., has_waited));
-            }
+        for records in self.queues.backlogs.values_mut() {
+            taken.extend(records.extract_if(.., |retry| verdict_on(retry).is_some()));
         }
         self.queues.drop_empty_backlogs();
-        taken
+        with_verdicts(taken, verdict_on)
     }
 
     /// Takes one record of each destination whose trial is due, as the work of one round. Also
@@ -128,10 +128,8 @@ impl WaitingRecords<'_> {
         (work, next_due)
     }
 
-    /// Takes the oldest records that can become dead letters early, if their memory `is_needed`. A
-    /// record that is at fault for unclear errors always qualifies. Other records that are at
-    /// fault, or whose destination is, qualify once `delivery.give_up_after` has ended a pause.
-    pub(crate) fn make_room(&mut self, is_needed: bool) -> Vec<PendingRetry> {
+    /// Takes the oldest records that give way, if their memory `is_needed`.
+    pub(crate) fn make_room(&mut self, is_needed: bool) -> Vec<(PendingRetry, Verdict)> {
         let limit = &mut self.write_stats.limit_reached;
         if *limit == LimitReached::JustNow {
             *limit = if is_needed {
@@ -148,35 +146,34 @@ impl WaitingRecords<'_> {
         if deadline.is_some_and(|deadline| deadline + WITNESS_TIMEOUT <= self.now) {
             self.write_stats.limit_reached = LimitReached::DuringPause;
         }
-        let write_stats = &*self.write_stats;
-        let is_evictable = |retry: &PendingRetry| {
-            let history = &retry.history;
-            if history.is_at_fault && history.cause() == Some(RetryCause::Unclear) {
-                return true;
-            }
-            let destination = retry.record.destination();
-            write_stats.limit_reached == LimitReached::DuringPause
-                && ((history.is_at_fault && rules.limits.busy.is_some())
-                    || write_stats.destinations.is_at_fault(destination, rules))
+        let pressure = if self.write_stats.limit_reached == LimitReached::DuringPause {
+            Pressure::MemoryFullAgain
+        } else {
+            Pressure::MemoryFull
+        };
+        let destinations = &self.write_stats.destinations;
+        let verdict_on = |retry: &PendingRetry| {
+            let own = retry.history.case(destinations.clock_start());
+            let of_destination = destinations.case(retry.record.destination(), rules);
+            let mut cases = own.into_iter().chain(of_destination);
+            cases.find_map(|case| rules.judge(case, pressure, self.now))
         };
         let max_evicted = self.queues.failed().count().div_ceil(EVICTION_DIVISOR);
-        self.queues.take_oldest_failed(max_evicted, is_evictable)
+        let taken = self
+            .queues
+            .take_oldest_failed(max_evicted, |retry| verdict_on(retry).is_some());
+        with_verdicts(taken, verdict_on)
     }
 
     /// Returns the records to their lanes whose wait for a repair or for a parent row has ended.
     /// They are written once more, so that a sink that has gone down or was repaired meanwhile
     /// causes no dead letter.
-    pub(crate) fn retry_after_wait(&mut self, refusal_waits: impl Fn(u64) -> bool) {
-        let now = self.now;
-        let has_expired = |retry: &PendingRetry| {
-            retry
-                .history
-                .parent_wait
-                .is_some_and(|wait| wait.has_expired(now))
-        };
+    pub(crate) fn retry_after_wait(&mut self, incidents: &Incidents) {
+        let (rules, now) = (&self.rules, self.now);
         let mut released = self.queues.take_failed_if(|retry| {
-            has_expired(retry)
-                || (retry.history.was_refused && !refusal_waits(retry.record.identity().sequence))
+            let (history, sequence) = (&retry.history, retry.record.identity().sequence);
+            history.parent_deadline(rules).is_some_and(|end| end <= now)
+                || (history.was_refused && !incidents.lets_wait(sequence, rules, now))
         });
         for retry in &mut released {
             // The failures no longer count against the sink or the destination.
@@ -185,7 +182,7 @@ impl WaitingRecords<'_> {
                 .destinations
                 .forget(retry.record.destination());
             retry.history = RetryHistory {
-                parent_wait: has_expired(retry).then_some(ParentWait::Over),
+                wait: retry.history.wait,
                 ..RetryHistory::default()
             };
         }
@@ -193,19 +190,32 @@ impl WaitingRecords<'_> {
             .put_back(released.into_iter().map(Work::from).collect());
     }
 
-    /// Takes the records that are at fault for unclear errors, if no other record waits.
-    pub(crate) fn take_if_all_are_at_fault(&mut self) -> Vec<PendingRetry> {
-        let is_at_fault = |retry: &PendingRetry| {
-            retry.history.is_at_fault
-                && retry.history.cause() == Some(RetryCause::Unclear)
-                && !retry.history.is_in_grace_period(&self.rules)
+    /// Takes the last records of a backfill, if all of them give way.
+    pub(crate) fn take_last_work(&mut self) -> Vec<(PendingRetry, Verdict)> {
+        let clock_start = self.write_stats.destinations.clock_start();
+        let verdict_on = |retry: &PendingRetry| {
+            let case = retry.history.case(clock_start)?;
+            self.rules
+                .judge(case, Pressure::LastWork, retry.history.last?.at)
         };
-        if self.queues.failed().all(is_at_fault) {
-            self.queues.take_failed_if(is_at_fault)
-        } else {
-            Vec::new()
+        if self
+            .queues
+            .failed()
+            .any(|retry| verdict_on(retry).is_none())
+        {
+            return Vec::new();
         }
+        with_verdicts(self.queues.take_failed_if(|_| true), verdict_on)
     }
+}
+
+/// Pairs records that were chosen by `verdict_on` with their verdicts.
+fn with_verdicts(
+    records: Vec<PendingRetry>,
+    verdict_on: impl Fn(&PendingRetry) -> Option<Verdict>,
+) -> Vec<(PendingRetry, Verdict)> {
+    let pair = |retry| verdict_on(&retry).map(|verdict| (retry, verdict));
+    records.into_iter().filter_map(pair).collect()
 }
 
 /// Returns the earliest time at which `delivery.give_up_after` ends the wait of a record, if any.
@@ -215,22 +225,21 @@ pub(crate) fn first_deadline(
     rules: &RetryRules,
 ) -> Option<Instant> {
     let destinations = &write_stats.destinations;
-    let destination_deadlines = queues
+    let of_destinations = queues
         .backlogs
         .keys()
-        .filter_map(|destination| destinations.deadline(*destination, rules));
-    let message_deadlines = queues
+        .filter_map(|destination| destinations.case(*destination, rules));
+    let failed = queues
         .retries
         .iter()
-        .filter(|retry| {
-            retry.history.failures > 0 && retry.history.cause() != Some(RetryCause::Unclear)
-        })
-        .filter_map(|retry| {
-            retry
-                .history
-                .deadline(&rules.limits, destinations.clock_start())
-        });
-    destination_deadlines.chain(message_deadlines).min()
+        .filter(|retry| retry.history.failures > 0);
+    let of_messages = failed
+        .filter_map(|retry| retry.history.case(destinations.clock_start()))
+        .filter(|case| case.ground == Ground::Busy);
+    let cases = of_destinations.chain(of_messages);
+    cases
+        .filter_map(|case| rules.deadline(case.ground, case.since))
+        .min()
 }
 
 /// Returns whether a record or its destination needs a witness before its next failure can count.

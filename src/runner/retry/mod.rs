@@ -9,18 +9,16 @@
 //! | `scheduler.rs` | a write stores nothing | the oldest waiting message and one other |
 //! | `rejection_breaker.rs` | more messages are rejected than `dead_letter.breaker` allows | 16 new messages |
 //!
-//! `failure_attribution.rs` decides about each failed record, with the evidence in
-//! `write_stats.rs`. `refusals.rs` and `refusal_breaker.rs` do so for the records that the sink
-//! refuses, and `parent_waits.rs` for rows without their parents. `give_up.rs` ends waits,
-//! `verdicts.rs` makes their dead letters, and `wait_report.rs` tells the operator.
+//! `incidents.rs` gathers the evidence about refused records and rows without parents, and
+//! `failure_attribution.rs` with `write_stats.rs` that about the others. `give_up.rs` looks after
+//! the waiting records. Each of them asks `disposition/verdict.rs` whether a record gets its dead
+//! letter, which `verdicts.rs` then makes. `wait_report.rs` tells the operator.
 
 mod circuit;
 mod failure_attribution;
 mod give_up;
 mod hold;
-mod parent_waits;
-mod refusal_breaker;
-mod refusals;
+mod incidents;
 mod rejection_breaker;
 mod scheduler;
 mod verdicts;
@@ -30,10 +28,9 @@ mod write_stats;
 pub(super) use self::failure_attribution::{AssessedWrite, FailureAssessment, FailureAttribution};
 pub(super) use self::give_up::{WaitingRecords, WitnessDemand, first_deadline, lacks_witness};
 pub(super) use self::hold::{Hold, HoldChange, HoldReason};
-pub(super) use self::parent_waits::{ParentWaits, describe_parent_wait};
-pub(super) use self::refusals::{FailedRecords, Refusals, RoundRefusals};
+pub(super) use self::incidents::{FailedRecords, Incidents};
 pub(super) use self::rejection_breaker::{RejectionBreaker, TrialResult};
 pub(super) use self::scheduler::{RetryScheduler, RoundResult, trial_width};
 pub(super) use self::verdicts::Exhaustion;
-pub(super) use self::wait_report::{PauseEnd, WaitReport};
+pub(super) use self::wait_report::{PauseEnd, WaitReport, describe_parent_wait, describe_refusals};
 pub(super) use self::write_stats::LimitReached;

@@ -1,7 +1,7 @@
 //! The *rejection breaker* stops the flow while too many messages are rejected, and makes sure that
 //! this pause ends (adr/0015).
 //!
-//! This is `dead_letter.breaker`; without that setting, `refusal_breaker.rs` applies. While the
+//! This is `dead_letter.breaker`; without that setting, `incidents.rs` counts refusals. While the
 //! breaker is open, dead letters are withheld (`dead_letters/rejections.rs`). Their messages can
 //! leave no room for newer ones, which could show that the cause is gone. Then the oldest few get
 //! their dead letters.

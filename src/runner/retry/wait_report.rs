@@ -7,7 +7,7 @@ use std::time::Duration;
 use jetsink_base::clock::Clock;
 use jetsink_diagnostics::Detail;
 use jetsink_disposition::backpressure::Pacer;
-use jetsink_disposition::{Exemption, GiveUpAfter};
+use jetsink_disposition::{Exemption, GiveUpAfter, Ground, RetryRules};
 use tokio::time::Instant;
 use tracing::{info, warn};
 
@@ -132,14 +132,61 @@ impl WaitReport {
     }
 }
 
+/// Says that the sink refuses nearly everything, and until when its messages wait.
+pub(crate) fn describe_refusals(
+    deadline: Option<Instant>,
+    exemption: Option<Exemption>,
+    refusal: &str,
+    clock: &dyn Clock,
+) -> String {
+    let end = match (deadline, exemption) {
+        (Some(deadline), _) => format!(
+            "until {}, and then makes dead letters (delivery.give_up_after)",
+            format_deadline(deadline, clock)
+        ),
+        (None, None) => describe_no_limit(None).to_owned(),
+        (None, exemption) => format!(
+            "{}; if the messages are wrong, set dead_letter.breaker",
+            describe_no_limit(exemption)
+        ),
+    };
+    format!(
+        "the sink refuses nearly every message, so jetsink waits for a repair {end}; the last \
+         refusal: {refusal}"
+    )
+}
+
+/// The advice for readiness while records wait for their parent rows.
+pub(crate) fn describe_parent_wait(rules: &RetryRules) -> String {
+    let end = match rules.limit(Ground::MissingParent) {
+        Some(_) => &format!(
+            "until {} has passed, and then become dead letters",
+            parent_setting(rules.strict)
+        ),
+        None => describe_no_limit(rules.exemption),
+    };
+    format!(
+        "parent rows are missing: add them, or check the pipeline that writes them. The messages can wait {end}"
+    )
+}
+
+/// Returns the name of the setting that limits the wait for a parent row.
+pub(super) const fn parent_setting(strict: bool) -> &'static str {
+    if strict {
+        "delivery.retry.max"
+    } else {
+        "delivery.give_up_after"
+    }
+}
+
 /// A deadline as a date and time.
-pub(super) fn format_deadline(deadline: Instant, clock: &dyn Clock) -> String {
+fn format_deadline(deadline: Instant, clock: &dyn Clock) -> String {
     let time = clock.now().plus(deadline.duration_since(Instant::now()));
     time.strftime("%Y-%m-%dT%H:%M:%SZ").unwrap_or_default()
 }
 
 /// Says that a wait has no limit, and why.
-pub(super) const fn describe_no_limit(exemption: Option<Exemption>) -> &'static str {
+const fn describe_no_limit(exemption: Option<Exemption>) -> &'static str {
     match exemption {
         None => "without a limit; set delivery.give_up_after to a duration to limit the pause",
         Some(Exemption::Strict) => {

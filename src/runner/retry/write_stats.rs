@@ -16,7 +16,7 @@ use std::time::Duration;
 use jetsink_diagnostics::Detail;
 use jetsink_disposition::{
     Destination, DestinationState, DestinationTracker, FailureScope, FirstTries, FirstTryStats,
-    Observation, RetryCause, RetryHistory, RetryRules, Symptom,
+    Ground, Observation, RetryCause, RetryHistory, RetryRules, Symptom,
 };
 use tokio::time::Instant;
 
@@ -41,6 +41,8 @@ pub(crate) struct WriteStats {
     pub(crate) failures_in_a_row: u32,
     /// The last of these errors.
     pub(crate) last_error: Option<Detail>,
+    /// That error was a refusal, or a missing parent whose wait has a limit, so the sink is not down.
+    pub(crate) is_last_error_clear: bool,
     /// The first tries that were stored or had an unclear error: the baseline for such errors.
     pub(crate) unclear_stats: FirstTryStats,
     /// The first tries with any result: the baseline for busy failures and for destinations.
@@ -101,6 +103,7 @@ impl WriteStats {
             success_began: None,
             failures_in_a_row: 0,
             last_error: None,
+            is_last_error_clear: false,
             unclear_stats: FirstTryStats::default(),
             availability_stats: FirstTryStats::default(),
             destinations: DestinationTracker::new(now),
@@ -238,7 +241,7 @@ impl WriteStats {
             self.unclear_stats
                 .assess(&mut history.evidence, failure.destination)
         } else {
-            rules.limits.busy.is_some()
+            rules.limit(Ground::Busy).is_some()
                 && self
                     .availability_stats
                     .assess(&mut history.busy_evidence, failure.destination)

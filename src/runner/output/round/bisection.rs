@@ -17,7 +17,7 @@ impl Round<'_> {
         let mut to_bisect = take_shared(failed, |_, fault| {
             matches!(fault, Fault::RefusedSomewhere(_))
         });
-        if self.parent_limit().is_some() {
+        if self.has_parent_limit() {
             // A row without a parent becomes a dead letter after this time limit. That must not
             // happen to the rows that only share its batch.
             to_bisect.extend(take_shared(failed, |record, fault| {

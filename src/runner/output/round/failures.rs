@@ -6,11 +6,10 @@
 //! | is *deferred*: the write ended before it was sent | the round writes it next |
 //! | is a delete that has not found its document | it waits until that is credible |
 //! | failed together with an unknown bad record | the round bisects these records |
-//! | is *refused*: the sink can never store it | a dead letter, unless nearly all are refused |
+//! | is *refused*: the sink can never store it | `refusals.rs` decides |
 //! | failed otherwise, or was *held back* by a limit | `FailureAttribution` decides on a retry |
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use jetsink_delivery::{Admitted, Committed, Origin};
 use jetsink_disposition::backpressure::{DeferReason, Isolation};
@@ -127,57 +126,6 @@ impl Round<'_> {
             let waiting = attribution.doubt_absence(record, fault.detail(), since);
             self.outcome.retries.push(waiting.into());
         }
-    }
-
-    /// Returns how long a row may wait for a missing parent row, or `None` without a limit. A
-    /// replay leaves waiting to its caller.
-    pub(super) fn parent_limit(&self) -> Option<Duration> {
-        if self.outcome.purpose == RoundPurpose::Replay {
-            return None;
-        }
-        self.executor.attribution.rules().limits.missing_parent
-    }
-
-    /// Rejects refused records and rows without parents, unless they must first wait for a repair.
-    /// Returns the remaining failures, in which a waiting refusal appears as an outage.
-    async fn sort_out_refusals(
-        &mut self,
-        committed: &[Committed],
-        failed: FailedRecords,
-    ) -> FailedRecords {
-        let refusals = &self.executor.refusals;
-        let attribution = &self.executor.attribution;
-        let limits = attribution.rules().limits;
-        let has_response = failed.iter().any(|(record, _)| {
-            matches!(
-                record.failure_origin(),
-                Origin::Response | Origin::MissingRow
-            )
-        });
-        let parent_limit = self.parent_limit();
-        let parent_waits = &self.executor.parent_waits;
-        let failed = parent_waits.sort_out(
-            committed,
-            failed,
-            &mut self.histories,
-            parent_limit,
-            limits.missing_parent_setting(),
-        );
-        let mut failed = refusals
-            .sort_out(committed, failed, &limits, &mut self.refusals)
-            .await;
-        if has_response && failed.is_empty() {
-            // The sink has decided about each record, so it is not down.
-            attribution.write_stats.lock().failures_in_a_row = 0;
-        }
-        for (record, fault) in &mut failed {
-            let history = self.histories.entry(record.identity()).or_default();
-            history.was_refused = fault.is_refusal();
-            if history.was_refused {
-                *fault = refusals.as_outage(fault, &limits);
-            }
-        }
-        failed
     }
 
     /// Describes for the sink which records and destinations of the next write have failed before,

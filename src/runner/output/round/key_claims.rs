@@ -104,7 +104,10 @@ impl Round<'_> {
     pub(super) fn keeps_key_order(&self) -> bool {
         // In strict order, only a newer record in the same write can show that a sink which refuses
         // nearly everything works. The pipeline would otherwise wait forever.
-        let needs_witness = self.executor.strict && self.executor.refusals.may_be_overtaken();
+        // The refused message then needs its dead letter at once, so earlier letters must be confirmed.
+        let needs_witness = self.executor.strict
+            && self.incidents_before.refusals.is_open()
+            && self.executor.context.unacked.usage().parked.messages == 0;
         self.key_order.is_some_and(KeyOrder::survives_failures) && !needs_witness
     }
 
@@ -114,9 +117,7 @@ impl Round<'_> {
             return;
         };
         let history = self.histories.get(&record.identity());
-        if history
-            .is_some_and(|history| history.parent_wait.is_some() && history.has_failed_alone())
-        {
+        if history.is_some_and(|history| history.lacks_parent && history.has_failed_alone()) {
             record.release_key();
         } else {
             key_order.claim(record);

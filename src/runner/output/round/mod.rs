@@ -9,6 +9,7 @@
 //! |---|---|
 //! | `groups.rs` | a batch needs several writes, or the round ends before all are done |
 //! | `failures.rs` | a write leaves records unstored |
+//! | `refusals.rs` | the sink refuses records, or their parent rows are missing |
 //! | `bisection.rs` | the sink does not say which record made a write fail |
 //! | `key_claims.rs` | the records of each key must keep their order |
 //! | `bypass.rs` | a record has blocked its key for too long |
@@ -23,6 +24,7 @@ mod groups;
 mod key_claims;
 mod late_request;
 mod outcome;
+mod refusals;
 mod replay;
 mod trial;
 
@@ -30,16 +32,15 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, OnceLock};
 
 use jetsink_delivery::{Admitted, BacklogStrategy, Committed, KeyClaim, WriteOutcome};
-use jetsink_disposition::RetryHistory;
+use jetsink_disposition::{Fault, RetryHistory};
 use jetsink_message::envelope::Identity;
 use tokio::time::Instant;
 
 pub(super) use self::outcome::{Bypass, HeldAck, RoundOutcome, RoundPurpose};
 use super::admit::{CheckThreads, Checker};
 use crate::context::RunnerContext;
-use crate::dead_letters::Parking;
 use crate::queues::{KeyOrder, ReadyBatch};
-use crate::retry::{FailureAttribution, ParentWaits, Refusals, RoundRefusals};
+use crate::retry::{FailureAttribution, Incidents};
 use crate::settings::TemporaryFailureAction;
 use crate::settlement::{Redelivery, Settler};
 use crate::work::Work;
@@ -49,10 +50,9 @@ use crate::writer::{Admittance, SinkWriter, WriteEnd};
 pub(crate) struct RoundExecutor {
     checker: Checker,
     pub(super) writer: Arc<SinkWriter>,
-    pub(super) refusals: Refusals,
-    parent_waits: ParentWaits,
     pub(super) attribution: FailureAttribution,
     pub(super) settler: Arc<Settler>,
+    context: Arc<RunnerContext>,
     /// `delivery.strict`.
     strict: bool,
     /// Whether batches for other destinations may overtake a request that gets no response.
@@ -91,7 +91,12 @@ struct Round<'a> {
     committed: Vec<Committed>,
     /// The failed records that go back to the server at the end of the round.
     given_back: Vec<Work>,
-    refusals: RoundRefusals,
+    /// The incidents as they were when the latest write began.
+    incidents_before: Incidents,
+    /// Whether refused records get their dead letters without a wait.
+    are_refusals_final: bool,
+    /// The latest refusal that has to wait.
+    waiting_refusal: Option<Fault>,
     outcome: RoundOutcome,
 }
 
@@ -102,7 +107,6 @@ impl RoundExecutor {
         writer: Arc<SinkWriter>,
         attribution: FailureAttribution,
         settler: &Arc<Settler>,
-        parking: &Arc<Parking>,
     ) -> Self {
         let settings = &context.settings;
         let redelivery = match settings.temporary_failure_action {
@@ -111,8 +115,7 @@ impl RoundExecutor {
         };
         Self {
             checker,
-            refusals: Refusals::new(context, &writer, parking),
-            parent_waits: ParentWaits::new(parking),
+            context: Arc::clone(context),
             writer,
             attribution,
             settler: Arc::clone(settler),
@@ -219,9 +222,10 @@ impl<'a> Round<'a> {
             histories: HashMap::new(),
             committed: Vec::new(),
             given_back: Vec::new(),
-            refusals: executor
-                .refusals
-                .begin_round(purpose == RoundPurpose::Replay),
+            incidents_before: *executor.attribution.incidents.lock(),
+            are_refusals_final: purpose == RoundPurpose::Replay
+                || executor.context.settings.breaker.is_some(),
+            waiting_refusal: None,
             outcome: RoundOutcome {
                 purpose,
                 ..RoundOutcome::default()
@@ -232,7 +236,7 @@ impl<'a> Round<'a> {
     /// Writes one group to the sink, and handles the result of each record.
     async fn write(&mut self, group: Vec<Admitted>, mut admittance: Admittance<'_>) {
         self.write_began = Instant::now();
-        self.executor.refusals.begin_write(&mut self.refusals);
+        self.incidents_before = *self.executor.attribution.incidents.lock();
         let is_single = group.len() == 1;
         let isolation = self.isolation(&group);
         self.keep_claims_until_settled(&group);

@@ -4,8 +4,9 @@ use std::collections::HashMap;
 
 use jetsink_delivery::{Committed, InFlight, KeyClaim, Skipped};
 use jetsink_diagnostics::Detail;
-use jetsink_disposition::RetryHistory;
+use jetsink_disposition::{RetryHistory, Verdict};
 use jetsink_message::envelope::Identity;
+use tokio::time::Instant;
 
 use crate::queues::FirstTry;
 use crate::work::Work;
@@ -31,6 +32,10 @@ pub(crate) enum RoundPurpose {
 pub(crate) struct Bypass {
     pub(crate) blocker: Identity,
     pub(crate) followers: Vec<Work>,
+    /// When the wait of the record began.
+    pub(crate) since: Instant,
+    /// Applies if one of the followers is stored.
+    pub(crate) verdict: Verdict,
 }
 
 /// A stored message that is acknowledged only when all older messages of its key are settled. After
