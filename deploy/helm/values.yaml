@@ -40,7 +40,7 @@ replicaCount: null
 # The same; replicaCount takes precedence.
 replicas: null
 # The strategy of the Deployment or the updateStrategy of the StatefulSet. {} = a rolling update that stops each pod before it
-# starts the next. For guaranteed order a Deployment needs { type: Recreate }.
+# starts the next.
 updateStrategy: {}
 
 # A volume for each pod at /var/lib/jetsink. Sinks that write no files do not need it: then the pods belong to a Deployment,

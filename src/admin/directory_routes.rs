@@ -66,7 +66,7 @@ impl Pipelines {
         self.0.lock().values().any(|PipelineView { health, .. }| {
             let assignment = health.assignment();
             assignment.is_some_and(|assignment| assignment.role == Role::Home)
-                && health.has_reason(NotReady::SinkDown)
+                && health.stores_nothing()
         })
     }
 

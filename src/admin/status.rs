@@ -200,7 +200,8 @@ impl Status {
         let flow = Flow::of(&samples, recent.as_ref(), &now, metrics);
         let letters_read = time(metrics.dead_letter_stream_read.value());
         let assignment = health.assignment();
-        let stands_by = assignment.is_some_and(|assignment| assignment.role == Role::Standby);
+        let stands_by = metrics.standing_by.value() > 0
+            || assignment.is_some_and(|assignment| assignment.role == Role::Standby);
         let known_flow = if stands_by {
             Err("This daemon stands by.")
         } else if health.is_watcher() {

@@ -27,7 +27,7 @@ pub struct Backoff {
     /// A message that has failed alone this many times with an unclear error, such as HTTP 500 or a
     /// timeout, becomes a dead letter. An outage with such errors then makes dead letters too. Not
     /// set: jetsink first needs evidence against the message.
-    /// See docs/internals/guarantees.md#a-plain-limit. Example: `3`.
+    /// See docs/internals/guarantees.md#failed-writes. Example: `3`.
     #[schemars(range(min = 1, max = u32::MAX))]
     pub limit: Option<u32>,
 }

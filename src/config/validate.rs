@@ -9,7 +9,7 @@ use jetsink_delivery::Order;
 use jetsink_nats::{AckPolicy, HeadersOnly, PublisherSettings};
 use jetsink_runner::TemporaryFailureAction;
 use jetsink_sinks::SinkTable;
-use jetsink_sinks_contract::{LateWrite, SinkFacts};
+use jetsink_sinks_contract::{KeyOrder, LateWrite, SinkFacts};
 use jetsink_stages::GateSettings;
 use jetsink_stages::authenticity::{Authenticity, SignedField};
 use jetsink_stages::encryption::EncryptionSettings;
@@ -128,9 +128,10 @@ pub(super) fn validate(
     delivery.breaker = sections.dead_letter.rejections.breaker;
     delivery.partial_outages = facts.partial_outages;
     let allows_any_order = places.contains_key("delivery.order") && delivery.order == Order::Any;
-    delivery.keeps_key_order = facts.keeps_key_order
+    delivery.keeps_key_order = facts.key_order != KeyOrder::Ignored
         && !allows_any_order
         && delivery.temporary_failure_action == TemporaryFailureAction::HoldBatch;
+    delivery.shares_durable = facts.key_order == KeyOrder::InEachDaemon;
     delivery.overtakes_slow_batches = delivery.partial_outages.batches_by_destination
         && !places.contains_key("delivery.order")
         && !delivery.strict;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use jetsink_disposition::backpressure::Pacing;
 use jetsink_disposition::{Destination, Fault, Refusal};
-use jetsink_message::envelope::{Envelope, Headers, Identity};
+use jetsink_message::envelope::{Envelope, Headers, Identity, Incarnation};
 use jetsink_message::record::{Content, Record};
 use tokio::time::timeout;
 
@@ -245,8 +245,8 @@ pub struct Committed {
 }
 
 impl Committed {
-    /// Only the two `recall` methods and `accept_absence` call this, after the sink has answered
-    /// that the record's work is done.
+    /// Only the two `recall` methods, `accept_absence` and `RecentCommits` call this, after the sink
+    /// has answered that the record's work is done.
     pub(super) const fn remembered(handle: Handle) -> Self {
         Self {
             handle,
@@ -274,6 +274,10 @@ impl Committed {
     #[must_use]
     pub const fn identity(&self) -> Identity {
         self.handle.identity
+    }
+
+    pub(super) const fn incarnation(&self) -> Incarnation {
+        self.handle.incarnation
     }
 
     /// A proof that the message is stored. Later deliveries of the same message can use it.

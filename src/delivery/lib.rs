@@ -29,6 +29,7 @@ mod key_claim;
 mod notices;
 mod ports;
 mod received;
+mod recent_commits;
 mod rejected;
 mod settlement;
 mod skipped;
@@ -41,6 +42,7 @@ pub use batch::{FaultContext, NewerWrites, Origin};
 pub use in_flight::{InFlight, LateResult};
 pub use key_claim::{KeyClaim, WeakKeyClaim};
 pub use ports::{Effect, Gate, Judgement, Verdict};
+pub use recent_commits::RecentCommits;
 pub use rejected::Rejection;
 pub use skipped::SkipProof;
 

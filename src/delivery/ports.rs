@@ -147,6 +147,8 @@ pub struct ConsumerFacts {
     pub ack_floor: u64,
     /// The highest stream sequence delivered.
     pub delivered: u64,
+    /// The consumer sequence of the last delivery, to any client.
+    pub last_delivery: u64,
     /// The durable delivers nothing now: it is paused, or its replay policy waits for the original
     /// time of the next message.
     pub paused: bool,
@@ -305,7 +307,7 @@ pub trait Sink: Send + Sync {
     }
 
     /// A hash of the key within which the record must keep its order, if it has one. jetsink asks
-    /// only if the sink's facts have `keeps_key_order`, and then writes no record while
+    /// only if the sink's facts have a `key_order`, and then writes no record while
     /// an older one of its key waits. Within one write the sink itself must report no record as
     /// stored behind a failed one of the same key.
     fn order_key(&self, _record: &Record) -> Option<u64> {

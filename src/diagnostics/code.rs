@@ -94,12 +94,12 @@ codes! {
         remedy: "Restart jetsink with --dlq-init; a configuration file also needs \
             dead_letter.subject. Otherwise rejected messages fill the memory, and the flow stops.",
     }
-    /// [The breaker](docs/internals/guarantees.md#the-breaker) is open. jetsink pulls only an
-    /// occasional sample.
+    /// The sink refuses nearly every message, or `dead_letter.breaker` is open. Messages [wait for a
+    /// repair](docs/internals/guarantees.md#failed-writes), and the detail says until when.
     TooManyRejections = "too_many_rejections" {
         title: "Too many messages are rejected",
-        part: Checks,
-        remedy: "Fix the producer, or fix the policy and restart.",
+        part: Sink,
+        remedy: "Fix the destination or the producer, or fix the configuration and reload.",
     }
     /// The server does not confirm acknowledgements.
     AcksUnconfirmed = "acks_unconfirmed" {

@@ -77,7 +77,7 @@ impl RemedyContext {
         let for_watcher = FOR_WATCHER.map(|(code, remedy)| (code, self.is_watcher, remedy));
         let for_settings = [
             (
-                Code::SinkDown,
+                Code::TooManyRejections,
                 self.is_past_limit,
                 "Run jetsink dlq stats to see the causes.",
             ),
@@ -117,7 +117,7 @@ impl RemedyContext {
     /// A command ends the remedy, so that it can be copied up to the end of the line.
     fn with_command(&self, code: Code, remedy: String) -> String {
         let has_letters = matches!(code, Code::ManyRejected | Code::ApplicationFails)
-            || (code == Code::SinkDown && self.is_past_limit);
+            || (code == Code::TooManyRejections && self.is_past_limit);
         if has_letters {
             self.with_redrive_advice(&remedy)
         } else if matches!(code, Code::DeadLettersFill | Code::DeadLetterUnavailable)

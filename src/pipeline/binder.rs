@@ -453,6 +453,7 @@ fn durable(bound: &BoundConsumer, is_start: bool) -> Durable {
             .is_none_or(|stream| stream.config.removes_unsettled()),
         settles_together: config.settles_together(),
         unsettled: usize::try_from(info.num_ack_pending).unwrap_or(usize::MAX),
+        waiting_pulls: usize::try_from(info.num_waiting).unwrap_or(usize::MAX),
         // Only the unsettled deliveries of an earlier process. The source reports those of this
         // process's earlier connections.
         left_behind: (is_start && info.num_ack_pending > 0).then(|| LeftBehind {
@@ -478,6 +479,7 @@ fn watched_durable(bound: &BoundConsumer) -> Durable {
         stream_may_remove: false,
         settles_together: false,
         unsettled: 0,
+        waiting_pulls: 0,
         left_behind: None,
     }
 }

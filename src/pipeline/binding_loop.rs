@@ -245,6 +245,7 @@ impl BindingLoop<'_> {
         ControlFlow::Break(BindingEnd::Stopped(Ended {
             drained: true,
             unfinished: 0,
+            has_lost_nothing: true,
         }))
     }
 
@@ -353,7 +354,9 @@ impl BindingLoop<'_> {
     fn handle_end(&self, end: &BindingEnd) -> ControlFlow<Result<(), PipelineError>> {
         let fatal = match end {
             BindingEnd::Stopped(_) if self.begins_hold() => return ControlFlow::Break(Ok(())),
-            BindingEnd::Stopped(ended) => return ControlFlow::Break(report_stop(*ended)),
+            BindingEnd::Stopped(ended) => {
+                return ControlFlow::Break(report_stop(*ended, self.backfill.is_some()));
+            }
             BindingEnd::Ended(RunError::Bug(detail)) => {
                 error!(
                     detail,
@@ -436,13 +439,10 @@ fn note_set_up(remedies: &mut RemedyContext, settings: &Settings, consumer: &Bou
     remedies.has_retry_limit = settings.delivery.retry.limit.is_some();
 }
 
-fn report_stop(
-    Ended {
-        drained,
-        unfinished,
-    }: Ended,
-) -> Result<(), PipelineError> {
-    if drained {
+/// A daemon's next start finishes what the stream still has, but a backfill's work is not done then.
+fn report_stop(ended: Ended, is_backfill: bool) -> Result<(), PipelineError> {
+    let unfinished = ended.unfinished;
+    if ended.drained || (ended.has_lost_nothing && !is_backfill) {
         info!(unfinished, "jetsink has stopped normally");
         return Ok(());
     }

@@ -299,25 +299,11 @@ pub(super) async fn check_bound(
         }
     }
     fail_on_refusal(&findings)?;
-    if is_start && has_rival(settings, &bound.info) {
-        warn!(
-            "another client pulls from the durable, so delivery.strict cannot keep the order: run only one daemon, pin \
-             the durable, or set consumer.max_ack_pending = 1"
-        );
-    }
     // An operator such as NACK can correct the durable at any time, so the pipeline waits.
     let unusable = findings
         .iter()
         .find(|finding| finding.code == Code::AckWaitUnusable);
     unusable.map_or(Ok(()), |finding| Err(NatsError::Changed(finding.text())))
-}
-
-/// Whether a second client can break a strict order. A ledger keeps the order of its keys by itself.
-fn has_rival(settings: &Settings, durable: &ConsumerInfo) -> bool {
-    let config = &durable.config;
-    let is_exclusive = config.max_ack_pending == 1 || !config.priority_groups.is_empty();
-    let needs_order = settings.delivery.strict && !settings.sink_facts().has_ledger();
-    needs_order && !is_exclusive && durable.num_waiting > 0
 }
 
 /// For a pipeline of flags, lets each remedy that needs a file begin with the way to that file.

@@ -15,6 +15,7 @@ use jetsink_disposition::{Death, LeftBehind};
 use jetsink_message::envelope::{Envelope, Identity, Incarnation};
 use parking_lot::RwLock;
 use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
 
 use super::delivery_count::may_let_lease_expire;
 use super::settings::DeliverySettings;
@@ -58,11 +59,20 @@ pub struct Durable {
     pub settles_together: bool,
     /// The deliveries that were unsettled at the time of the binding.
     pub unsettled: usize,
+    /// The pulls that waited at the server at that time.
+    pub waiting_pulls: usize,
     /// What was unsettled when this process bound the durable for the first time.
     pub left_behind: Option<LeftBehind>,
 }
 
 impl Durable {
+    /// Returns whether the order needs a single daemon at work, and jetsink must see to that. A pin
+    /// does so by itself, and so does the binding of a durable with the ack policy `all`.
+    pub(crate) const fn needs_standby(&self, settings: &DeliverySettings) -> bool {
+        let needs_order = settings.strict || (settings.keeps_key_order && !settings.shares_durable);
+        needs_order && !self.is_pinned && !self.settles_together
+    }
+
     /// Returns whether a lost connection would cost the messages that an earlier process has left
     /// unsettled only time: they can spare a delivery, and no newer message waits for them.
     pub fn can_risk_a_connection_at_start(&self, settings: &DeliverySettings) -> bool {
@@ -183,15 +193,27 @@ impl CurrentBinding {
         )
     }
 
-    /// Returns for each message whether the stream still has it.
-    pub(super) async fn presence(&self, messages: &[Identity]) -> Vec<Presence> {
+    /// Returns for each message whether the stream still has it, as far as the server responds by
+    /// the `deadline`.
+    pub(super) async fn presence(
+        &self,
+        messages: &[Identity],
+        deadline: Option<Instant>,
+    ) -> Vec<Presence> {
         if messages.is_empty() {
             return Vec::new();
         }
+        let unknown = || vec![Presence::Unknown; messages.len()];
         let Some(bound) = self.latest() else {
-            return vec![Presence::Unknown; messages.len()];
+            return unknown();
         };
-        let mut presences = bound.watch.presence(messages.to_vec()).await;
+        let request = bound.watch.presence(messages.to_vec());
+        let mut presences = match deadline {
+            Some(deadline) => timeout_at(deadline, request)
+                .await
+                .unwrap_or_else(|_| unknown()),
+            None => request.await,
+        };
         if !bound.durable.stream_may_remove && self.get().is_some() {
             // The limits of this stream do not remove messages, only people do. So without a
             // response jetsink assumes that the stream has them.

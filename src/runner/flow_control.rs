@@ -97,10 +97,6 @@ impl FlowControl {
         )
     }
 
-    pub(super) const fn is_paused(&self) -> bool {
-        self.pause.is_some()
-    }
-
     /// Tells `/livez` that the loop runs.
     pub(super) fn note_alive(&self) {
         self.health.progress();

@@ -1,4 +1,4 @@
-//! Notices that the process stood still for longer than the ack wait
+//! Notices that the process stood still, or could not extend its leases, for about an ack wait
 //! (docs/reference/delivery.md#a-frozen-daemon).
 //!
 //! Another daemon can have stored its messages meanwhile, and newer ones. Writing them now would
@@ -32,6 +32,8 @@ struct FreezeState {
     /// not matter.
     watch: Option<FreezeWatch>,
     recovery: Option<FreezeRecovery>,
+    /// The first of the in-progress replies that the server has not confirmed.
+    unconfirmed_since: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -66,12 +68,43 @@ impl FreezeDetector {
             let last_check = std::mem::replace(&mut watch.last_check, now);
             now > last_check + watch.ack_wait
         });
-        if was_frozen {
-            let until = now + SOCKET_DRAIN_TIME;
-            state.recovery = Some(FreezeRecovery::Draining { until });
-            self.recovery_began.notify_waiters();
+        if !was_frozen {
+            return state.recovery;
         }
-        state.recovery
+        drop(state);
+        self.begin_recovery(now);
+        self.state.lock().recovery
+    }
+
+    /// Notes the result of the in-progress replies that were sent `at` this time.
+    pub(super) fn note_extension(&self, at: Instant, is_confirmed: bool) {
+        if !is_confirmed {
+            self.state.lock().unconfirmed_since.get_or_insert(at);
+        } else if !self.is_cut_off(Instant::now()) {
+            self.state.lock().unconfirmed_since = None;
+        }
+    }
+
+    /// Returns whether a lease may have expired, so that nothing may be written until the server
+    /// responds. The leases were under half an ack wait old at the first unconfirmed reply.
+    pub(super) fn is_cut_off(&self, now: Instant) -> bool {
+        let state = self.state.lock();
+        let times = state.unconfirmed_since.zip(state.watch);
+        times.is_some_and(|(since, watch)| now >= since + watch.ack_wait / 2)
+    }
+
+    /// Recovers from a cut-off as from a freeze, if there is one.
+    pub(super) fn end_cut_off(&self, now: Instant) {
+        if self.is_cut_off(now) {
+            self.state.lock().unconfirmed_since = None;
+            self.begin_recovery(now);
+        }
+    }
+
+    fn begin_recovery(&self, now: Instant) {
+        let until = now + SOCKET_DRAIN_TIME;
+        self.continue_with(Some(FreezeRecovery::Draining { until }));
+        self.recovery_began.notify_waiters();
     }
 
     /// Moves the recovery to its next step, or ends it.
@@ -103,7 +136,8 @@ impl FreezeDetector {
             None => began.as_mut().poll(context),
         })
         .await;
-        "jetsink was frozen for longer than the ack wait, so it ended the write".into()
+        "jetsink was frozen or disconnected for longer than the ack wait, so it ended the write"
+            .into()
     }
 }
 

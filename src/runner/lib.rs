@@ -42,6 +42,7 @@
 //! | `backfill/` | limits the pulls to a range, and ends the loop when it is settled |
 //! | `turns.rs` | after crashes, lets pulls and writes alternate, and the pipelines of a daemon take turns |
 //! | `batch_log.rs` | logs each step of each batch at debug level |
+//! | `standby.rs` | lets one daemon work at a time where the order needs that (adr/0044) |
 //! | `freeze.rs` | notices that the process stood still for longer than the ack wait |
 //! | `unfinished.rs` | reports what a stop could not store |
 //! | `replay/` | runs the same checks and rounds for `--through-pipeline` and `audit --repair`, and gives up where the loop would wait |
@@ -72,6 +73,7 @@ mod retry;
 mod returned_histories;
 mod settings;
 mod settlement;
+mod standby;
 mod standstill;
 mod turns;
 mod unacked;

@@ -11,8 +11,11 @@ pub(super) const TRIAL_SIZE: usize = 16;
 /// The modes that restrict pulls or writes. The default value is the ordinary flow.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ActiveModes {
-    /// The process stood still for longer than the ack wait, and drops its outdated messages.
+    /// The process stood still or was disconnected for longer than the ack wait, so its messages
+    /// may be outdated.
     pub(super) freeze: bool,
+    /// Another daemon works, or may be working.
+    pub(super) standby: bool,
     /// Nothing is written until a probe of the sink passes.
     pub(super) hold: bool,
     /// Messages that are stuck here are about to go back to the server, for another daemon.
@@ -102,6 +105,7 @@ impl ActiveModes {
         };
 
         let pull = if self.freeze
+            || self.standby
             || self.waits_for_sink()
             || self.rejection_breaker == RejectionBreakerMode::Waiting
         {
@@ -151,10 +155,11 @@ mod tests {
     type Row = (usize, AllowedWork, usize, usize, bool);
 
     /// Rows that begin with the same word are states of one mode.
-    const TABLE: [(&str, Row); 14] = [
+    const TABLE: [(&str, Row); 15] = [
         ("ordinary", (ANY, Batches, ANY, ANY, true)),
         ("freeze", (0, Nothing, ANY, ANY, true)),
         ("hold", (0, Nothing, ANY, ANY, true)),
+        ("standby", (0, Batches, ANY, ANY, true)),
         ("handover", (0, Batches, ANY, ANY, true)),
         ("recall", (ANY, Verdicts, ANY, ANY, true)),
         ("probation", (1, Batches, ANY, ANY, false)),
@@ -179,6 +184,7 @@ mod tests {
         for name in names {
             match *name {
                 "freeze" => modes.freeze = true,
+                "standby" => modes.standby = true,
                 "hold" => modes.hold = true,
                 "handover" => modes.handover = true,
                 "recall" => modes.key_recall = true,

@@ -38,6 +38,8 @@ pub(super) enum PollReason {
     Regular,
     /// To see whether other daemons pull.
     Handover,
+    /// To decide whether this daemon works or stands by.
+    Standby,
 }
 
 /// The server's response to one request.
@@ -45,6 +47,7 @@ pub(super) enum PollReason {
 pub(super) struct DurablePoll {
     pub(super) facts: Result<ConsumerFacts, SourceError>,
     pub(super) poll_reason: PollReason,
+    pub(super) requested_at: Instant,
     /// The binding through which the request was sent.
     bound: Arc<ActiveBinding>,
 }
@@ -96,11 +99,13 @@ impl Monitor {
         let Some(bound) = self.context.binding.get() else {
             return;
         };
+        let requested_at = Instant::now();
         self.requests.spawn(async move {
             let facts = bound.watch.facts().await;
             DurablePoll {
                 facts,
                 poll_reason,
+                requested_at,
                 bound,
             }
         });
@@ -139,6 +144,8 @@ impl Monitor {
             Err(error @ (SourceError::Gone { .. } | SourceError::Changed { .. })) => {
                 return Err(error);
             }
+            // The regular request reports the failure.
+            Err(_) if response.poll_reason == PollReason::Standby => return Ok(None),
             Err(error) => {
                 warn!(%error, "jetsink cannot read the state of the durable; it still stores messages, and asks again later");
                 return Ok(None);

@@ -11,6 +11,8 @@ pub struct Ended {
     pub drained: bool,
     /// Messages that are neither stored nor given back.
     pub unfinished: usize,
+    /// The stream certainly has all of those, so the server delivers them again.
+    pub has_lost_nothing: bool,
 }
 
 /// Why a binding ended. The messages in memory stay there.

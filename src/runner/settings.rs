@@ -35,7 +35,7 @@ pub struct DeliverySettings {
     /// How often the write of a message must fail with an unclear error before the message becomes
     /// a dead letter. A failure counts only if another message was stored since the previous try.
     /// jetsink makes more attempts while the failures could still be chance. For a plain limit,
-    /// set `retry.limit` instead. See docs/internals/guarantees.md#blame.
+    /// set `retry.limit` instead. See docs/internals/guarantees.md#failed-writes.
     #[schemars(range(min = 1, max = u32::MAX))]
     pub max_attempts: u32,
     /// How long messages wait before they become dead letters, if their destination (such as one
@@ -44,7 +44,7 @@ pub struct DeliverySettings {
     /// and no limit if the destination is down or throttles requests, or for Kafka with a `key`.
     /// A time also limits the wait of rows whose parent rows are missing. After this time, jetsink
     /// tries the messages behind one that blocks its key, and believes a 404 to a DELETE.
-    /// See docs/internals/guarantees.md#giving-up. Example: `"30m"`.
+    /// See docs/internals/guarantees.md#failed-writes. Example: `"30m"`.
     pub give_up_after: Option<GiveUpAfter>,
     /// To give up on messages that keep failing, list their stream sequences here and send SIGHUP.
     /// The messages become dead letters without further attempts.
@@ -71,14 +71,14 @@ pub struct DeliverySettings {
     pub temporary_failure_action: TemporaryFailureAction,
     /// The order in which the sink stores messages. `stream` follows the order of the stream,
     /// `subject` follows it only within each subject, and `any` allows any order. Where the last
-    /// write wins, each key also keeps its order through failures and restarts, unless you write
-    /// `any`. See docs/internals/guarantees.md#order.
+    /// write wins, each key also keeps its order through failures and restarts, and only one daemon
+    /// works at a time, unless you write `any`. See docs/internals/guarantees.md#order.
     pub order: Order,
     /// Keep the `order` after failures too. When a write fails temporarily, later messages wait
     /// instead of overtaking the failed ones. After a crash or a lost delivery, newer messages wait
     /// up to the ack wait for the older ones to be redelivered. Needs
-    /// `temporary_failure_action = "hold_batch"` and an `order` other than `any`. Run only one
-    /// daemon, or set `consumer.priority_group`. See docs/internals/guarantees.md#order.
+    /// `temporary_failure_action = "hold_batch"` and an `order` other than `any`. One daemon
+    /// works, and any others stand by. See docs/internals/guarantees.md#order.
     pub strict: bool,
     /// Send in-progress replies for messages in flight. Each reply restarts the ack wait, so that
     /// the server does not redeliver a message during a slow write.
@@ -127,6 +127,9 @@ pub struct DeliverySettings {
     /// and restarts, even if the sink's default `order` is `any`.
     #[serde(skip)]
     pub keeps_key_order: bool,
+    /// Several daemons may work at once although `keeps_key_order` is set.
+    #[serde(skip)]
+    pub shares_durable: bool,
     /// The configuration has `max_attempts` and no `give_up_after`, so a message blocks its key only for its attempts.
     #[serde(skip)]
     pub limits_only_attempts: bool,
@@ -160,7 +163,7 @@ pub struct RejectionSettings {
     pub ack_term_after_publish: bool,
     /// A circuit breaker that stops pulling when too many messages are rejected, so that a faulty
     /// producer cannot turn the whole stream into dead letters. Not set: the breaker opens only if
-    /// the sink refuses over 16 messages in a row. See docs/internals/guarantees.md#the-breaker.
+    /// the sink refuses over 16 messages in a row. See docs/internals/guarantees.md#failed-writes.
     pub breaker: Option<BreakerSettings>,
 }
 
@@ -219,6 +222,7 @@ impl Default for DeliverySettings {
             breaker: None,
             partial_outages: PartialOutages::default(),
             keeps_key_order: false,
+            shares_durable: false,
             limits_only_attempts: false,
             overtakes_slow_batches: false,
             last_write_wins: false,

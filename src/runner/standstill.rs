@@ -154,6 +154,7 @@ mod tests {
         redelivered: 0,
         ack_floor: 0,
         delivered: 5,
+        last_delivery: 0,
         paused: false,
     };
     const ASKING: LoopState = LoopState {

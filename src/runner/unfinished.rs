@@ -4,7 +4,7 @@ use jetsink_base::text::sequence_ranges;
 use jetsink_delivery::Presence;
 use jetsink_message::envelope::Identity;
 use jetsink_telemetry::Metrics;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 use tracing::{error, warn};
 
 use super::binding::CurrentBinding;
@@ -23,8 +23,7 @@ impl UnfinishedMessages {
         deadline: Instant,
     ) -> Self {
         let messages = unacked.not_stored();
-        let presence = timeout_at(deadline, binding.presence(&messages)).await;
-        let presence = presence.unwrap_or_else(|_| vec![Presence::Unknown; messages.len()]);
+        let presence = binding.presence(&messages, Some(deadline)).await;
         Self(messages.into_iter().zip(presence).collect())
     }
 

@@ -14,8 +14,8 @@ use jetsink_disposition::{Fault, PartialOutages};
 use jetsink_message::envelope::SourceNames;
 use jetsink_sinks_contract::deletes::DeleteHandling;
 use jetsink_sinks_contract::{
-    DeliveryNeeds, DestinationKind, FactsContext, LateWrite, OpenError, Sharing, SinkAddress,
-    SinkFacts, SinkSettings,
+    DeliveryNeeds, DestinationKind, FactsContext, KeyOrder, LateWrite, OpenError, Sharing,
+    SinkAddress, SinkFacts, SinkSettings,
 };
 
 /// The name of the sink in the dead letters of a watcher.
@@ -37,7 +37,7 @@ impl SinkSettings for NoSink {
             has_lasting_effects: false,
             key: None,
             ledger: None,
-            keeps_key_order: false,
+            key_order: KeyOrder::Ignored,
             late_write: LateWrite::Harmless,
             deletes: DeleteHandling::STORED,
             decisive_settings: Vec::new(),

@@ -110,6 +110,8 @@ metrics! {
     advisories: CounterBy<AdvisoryOutcome> = "jetsink_advisories_total",
     /// 1 while this daemon has the pin of the durable's priority group, else 0.
     pinned: Gauge = "jetsink_pinned",
+    /// 1 while this daemon pulls nothing, because another client uses a durable that is not pinned.
+    standing_by: Gauge = "jetsink_standing_by",
     /// 1 while the durable of the advisory stream is bound, else 0.
     advisory_stream_bound: Gauge = "jetsink_advisory_stream_bound",
     /// Failures of a watched application that have no dead letter yet.

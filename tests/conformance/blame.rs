@@ -1,4 +1,4 @@
-//! The rule of blame (docs/internals/guarantees.md#blame), with the real delivery loop in front of the sink: a bad message never
+//! The rule of blame (docs/internals/guarantees.md#failed-writes), with the real delivery loop in front of the sink: a bad message never
 //! stops the others, and a destination that is down, busy or unreliable never causes a dead letter.
 
 use std::sync::Arc;

@@ -1,5 +1,5 @@
 //! For a sink with several destinations: one that fails stops no other, and its messages get dead
-//! letters after `delivery.give_up_after` (docs/internals/guarantees.md#giving-up).
+//! letters after `delivery.give_up_after` (docs/internals/guarantees.md#failed-writes).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

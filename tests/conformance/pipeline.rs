@@ -85,6 +85,7 @@ impl Pipeline {
                 stream_may_remove: false,
                 settles_together: false,
                 unsettled: 0,
+                waiting_pulls: 0,
                 left_behind: None,
             },
         };
@@ -210,6 +211,7 @@ impl ConsumerWatch for Stream {
                 .first()
                 .map_or(state.published, |first| first - 1),
             delivered: state.delivered,
+            last_delivery: 0,
             paused: false,
         })))
     }

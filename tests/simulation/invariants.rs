@@ -14,12 +14,13 @@
 //! | I10 | With a sink that works, every good message is stored within a bound, if good messages keep coming and the waiting ones fit the window. |
 //! | I11 | With `strict`, messages are first stored in order, also across crashes, unless a daemon reports that it gave up. |
 //! | I12 | With `give_up_after`, the messages for healthy destinations are stored within a bound and get no dead letter, while other destinations refuse, hang, throttle or are down, also across restarts that leave room for witnesses. |
-//! | I13 | With a sink that has keys and one daemon, the messages of each key are first stored in order, however the sink fails. |
-//! | I14 | Refused messages delay good ones by at most `give_up_after`, and are sent only a few times. |
+//! | I13 | With a sink that has keys and one daemon, the messages of each key are first stored in order, however the sink fails. Each key ends in its last state, also with several daemons, lost connections and a killed server. |
+//! | I14 | Refused messages delay good ones by at most `give_up_after`, and are sent only a few times. An outage that ends before that costs only 16 dead letters, also across restarts. |
 //! | I15 | Where URLs or keys keep their order, with or without `strict`, a message is stored only when each older message of its key is stored or has its dead letter, unless that message was missing in a catch-up that the daemon gave up. |
 //!
 //! I9 and I10 have seeds of their own (`blame.rs`), without crashes. So do I12 (`destinations.rs`),
-//! with the real driver and pacer, I13 (`keys.rs`), I14 (`bursts.rs`) and I15 (`held_keys.rs`).
+//! with the real driver and pacer, I13 (`keys.rs`, `last_state.rs`), I14 (`bursts.rs`, `repairs.rs`)
+//! and I15 (`held_keys.rs`).
 
 #![expect(
     clippy::wildcard_enum_match_arm,

@@ -24,6 +24,8 @@ mod invariants;
 #[cfg(test)]
 mod keys;
 #[cfg(test)]
+mod last_state;
+#[cfg(test)]
 mod model_stream;
 #[cfg(test)]
 mod process;
@@ -53,7 +55,7 @@ mod seeds {
     use std::sync::{Mutex, PoisonError};
 
     use crate::workload::{Case, Failure};
-    use crate::{blame, bursts, destinations, held_keys, keys, repairs};
+    use crate::{blame, bursts, destinations, held_keys, keys, last_state, repairs};
 
     fn runtime() -> tokio::runtime::Runtime {
         tokio::runtime::Builder::new_current_thread()
@@ -173,6 +175,12 @@ mod seeds {
     fn seeded_runs_keep_the_order_of_each_key() {
         let seeds = seeds(40);
         run_all(&seeds, |seed| runtime().block_on(keys::run(seed)));
+    }
+
+    #[test]
+    fn seeded_runs_end_in_the_last_state_of_each_key() {
+        let seeds = seeds(1000);
+        run_all(&seeds, |seed| runtime().block_on(last_state::run(seed)));
     }
 
     #[test]

@@ -188,6 +188,7 @@ fn binding(
             stream_may_remove: setup.stream.removes_unsettled(),
             settles_together: false,
             unsettled: facts.ack_pending,
+            waiting_pulls: facts.waiting_pulls,
             left_behind,
         },
     }
@@ -564,7 +565,8 @@ impl World {
             });
             self.journal().write(Step::Readiness {
                 daemon: number,
-                ready: daemon.health.is_ready(),
+                // A standby says that it does not work.
+                ready: daemon.health.is_ready() && daemon.metrics.standing_by.value() == 0,
                 backlog,
             });
         }

@@ -104,6 +104,7 @@ impl ConsumerWatch for Watched {
                 ack_pending: 0,
                 pending: 0,
                 redelivered: 0,
+                last_delivery: 0,
                 ..facts
             })
         })

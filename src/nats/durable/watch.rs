@@ -230,6 +230,7 @@ impl ConsumerWatch for BoundConsumer {
                 redelivered: saturating_usize(info.num_redelivered),
                 ack_floor: info.ack_floor.stream_seq,
                 delivered: info.delivered.stream_seq,
+                last_delivery: info.delivered.consumer_seq,
                 paused: info.paused || info.config.replays_at_its_pace(),
             })
         })

@@ -58,7 +58,8 @@ impl Runner {
         self.intake
             .bind(source, &durable, permits, crash_limit, &mut self.output);
         self.output.bind(batch_size, durable.ack_wait, now);
-        self.output.handover().is_pinned = durable.is_pinned;
+        self.output.handover().has_one_worker =
+            durable.is_pinned || durable.needs_standby(&self.context.settings);
         let keeps_order = self.intake.catch_up().keeps_order();
         let waiting_blocks_others =
             (keeps_order && !self.context.settings.orders_only_keys()) || durable.settles_together;
@@ -73,6 +74,7 @@ impl Runner {
         self.settler
             .freeze()
             .watch(keeps_order.then_some(durable.ack_wait), now);
+        self.bind_standby(&durable, now);
         self.dead_letters.note_new_binding();
         self.monitor.bind(durable.max_ack_pending, now);
         if let Some(backfill) = &mut self.backfill {
@@ -98,7 +100,13 @@ impl Runner {
     pub(super) fn follow_sink_speed(&mut self) {
         if let Some(limits) = self.output.large_batches().limits(Instant::now()) {
             self.output.set_batch_size(limits.batch_size);
-            self.context.unacked.set_permits(limits.permits);
+            // A catch-up needs room for all that an earlier process can have had.
+            let permits = if self.intake.catch_up().is_waiting() {
+                self.intake.permits()
+            } else {
+                limits.permits
+            };
+            self.context.unacked.set_permits(permits);
         }
     }
 

@@ -10,6 +10,7 @@ use tracing::info;
 use super::Runner;
 use crate::monitor::PollReason;
 use crate::retry::HoldReason;
+use crate::standby::{Standby, TAKEOVER_TIME};
 
 impl Runner {
     /// Returns why this daemon cannot store its messages, or `None` if it can.
@@ -31,15 +32,28 @@ impl Runner {
             return;
         }
         let has_stopped = self.output.status().hold.is_some() || self.rejection_breaker.is_open();
-        if !has_stopped && !self.output.has_work_to_hand_over() {
+        if (!has_stopped && !self.output.has_work_to_hand_over()) || !self.may_hand_over() {
             self.output.handover().restart_timer(now);
         } else if self.intake.has_open_pulls() {
             // This daemon's own pulls would get the returned messages back, so they must end first.
             self.intake.withdraw_pulls();
-        } else {
+        } else if self.standby.is_none() || self.output.handover().pause(now) >= TAKEOVER_TIME {
             self.output.handover().stop_timer();
             self.monitor.request(PollReason::Handover);
         }
+    }
+
+    /// A standby needs all messages: it writes none while this daemon keeps an older one, and that
+    /// one could need the newer ones as witnesses.
+    fn may_hand_over(&self) -> bool {
+        self.standby.is_none()
+            || (self.context.unacked.usage().parked.messages == 0
+                && self
+                    .context
+                    .unacked
+                    .not_stored()
+                    .iter()
+                    .all(|identity| self.settler.may_nak(identity)))
     }
 
     /// Gives the stuck messages back if the response shows pulls of other clients.
@@ -48,14 +62,18 @@ impl Runner {
         let Some(why) = self.why_messages_wait() else {
             return;
         };
-        let others_pull =
-            facts.is_some_and(|facts| facts.waiting_pulls > 0) && !self.intake.has_open_pulls();
-        if !others_pull {
+        // With a backlog, the pulls of a daemon that takes over never wait.
+        let others_pull = facts.is_some_and(|facts| facts.waiting_pulls > 0)
+            || self.standby.as_ref().is_some_and(Standby::is_awaited);
+        if !others_pull || self.intake.has_open_pulls() || !self.may_hand_over() {
             return;
+        }
+        if let Some(standby) = &mut self.standby {
+            standby.give_way(now);
         }
         let released = self.output.hand_over();
         if released > 0 {
-            self.intake.catch_up_mut().note_given_back();
+            self.intake.catch_up_mut().expect_gap();
             info!(
                 released,
                 why,

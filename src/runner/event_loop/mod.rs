@@ -7,6 +7,7 @@
 mod backfill_check;
 mod bind;
 mod handover;
+mod standby;
 mod stop;
 #[cfg(test)]
 mod tests;
@@ -32,7 +33,7 @@ use super::context::{RunnerContext, Unstored};
 use super::dead_letters::{DeadLetters, PublishQueue};
 use super::flow_control::{FlowControl, FlowInputs};
 use super::freeze::FreezeRecovery;
-use super::intake::{Intake, IntakeEvent, PullConditions};
+use super::intake::{CatchUpPoll, Intake, IntakeEvent};
 use super::modes::{ActiveModes, AllowedWork, BackfillDemand};
 use super::monitor::Monitor;
 use super::outcome::{Ended, RunError};
@@ -42,6 +43,7 @@ use super::ports::Ports;
 use super::retry::{RejectionBreaker, TrialResult};
 use super::settings::DeliverySettings;
 use super::settlement::Settler;
+use super::standby::Standby;
 use super::turns::{ProbationStep, ProbationTurn, Turns};
 use super::unacked::MemoryLoad;
 
@@ -62,6 +64,8 @@ pub struct Runner {
     settler: Arc<Settler>,
     /// Polls the state of the durable.
     monitor: Monitor,
+    /// `None` unless this daemon must leave the work to any other client of the durable.
+    standby: Option<Standby>,
     flow_control: FlowControl,
     /// This pipeline's position in the queue of the pipelines that are on probation.
     probation_turn: ProbationTurn,
@@ -95,6 +99,7 @@ impl Runner {
             dead_letters: parts.dead_letters,
             settler: parts.settler,
             monitor: Monitor::new(&parts.context),
+            standby: None,
             flow_control,
             probation_turn: ProbationTurn::default(),
             backfill: None,
@@ -223,7 +228,7 @@ impl Runner {
                 if messages > 0 {
                     warn!(
                         messages,
-                        "jetsink was frozen for longer than the ack wait, so another daemon may have stored newer messages: it drops the unsent messages that the stream still has, and catches up"
+                        "jetsink was frozen or disconnected for longer than the ack wait, so another daemon may have stored newer messages: it drops the unsent messages that the stream still has, and catches up"
                     );
                 }
                 freeze.continue_with((messages > 0).then_some(FreezeRecovery::Dropping));
@@ -236,7 +241,8 @@ impl Runner {
     fn modes(&self) -> ActiveModes {
         let now = Instant::now();
         ActiveModes {
-            freeze: self.settler.freeze().is_recovering(),
+            freeze: self.settler.freeze().is_recovering() || self.settler.freeze().is_cut_off(now),
+            standby: self.is_standing_by(),
             probation: self.intake.is_on_probation(),
             rejection_breaker: self.rejection_breaker.mode(self.output.status().is_writing),
             catch_up: self.intake.catch_up().wanted(now),
@@ -283,6 +289,7 @@ impl Runner {
             self.unbind();
             if matches!(error, RunError::Ended(SourceError::Gone { .. })) {
                 self.intake.catch_up_mut().forget_durable(&mut self.output);
+                self.standby = None;
             }
             return Err(error);
         }
@@ -328,9 +335,8 @@ impl Runner {
                     let why = "the sink does not respond when asked whether it has a message";
                     self.output.begin_hold(why);
                 }
-                IntakeEvent::CatchUpResponse(response) => {
-                    self.intake.continue_catch_up(&response, self.pull_conditions(), &mut self.output);
-                }
+                IntakeEvent::CatchUpResponse(response) => self.continue_catch_up(&response),
+                IntakeEvent::PullFailed => self.note_interruption(),
                 IntakeEvent::Handled => {}
             },
             () = sleep_until(wake) => {}
@@ -404,6 +410,7 @@ impl Runner {
             .chain(monitor_wake)
             .chain(backfill_wake)
             .chain(self.intake.catch_up().next_wake(now))
+            .chain(self.standby.as_ref().and_then(Standby::next_request))
             .chain(self.probation_turn.next_wake(now))
             .chain(self.settler.freeze().next_check(now))
             .fold(now + tick, Instant::min)
@@ -421,6 +428,9 @@ impl Runner {
             self.monitor.note_progress(now);
         }
         self.intake.catch_up_mut().observe(&deliveries, now);
+        if let Some(standby) = &mut self.standby {
+            standby.note_pull(&deliveries, now);
+        }
         // A backfill keeps the messages beyond its range, and returns the others.
         let deliveries = match &mut self.backfill {
             Some(backfill) => backfill.select(deliveries, now),
@@ -443,16 +453,12 @@ impl Runner {
         }
     }
 
-    /// Returns the facts that a catch-up needs to tell whether missing messages can arrive.
-    fn pull_conditions(&self) -> PullConditions {
-        PullConditions {
-            may_pull: !self.flow_control.is_paused()
-                && !self.probation_turn.is_held_up(Instant::now()),
-            messages_beyond_range: self
-                .backfill
-                .as_deref()
-                .map_or(0, Backfill::messages_beyond_range),
-        }
+    fn continue_catch_up(&mut self, response: &CatchUpPoll) {
+        let backfill = self.backfill.as_deref();
+        let beyond_range = backfill.map_or(0, Backfill::messages_beyond_range);
+        self.intake
+            .continue_catch_up(response, beyond_range, &mut self.output);
+        self.look_for_other_clients(response.facts, response.requested_at);
     }
 }
 

@@ -53,6 +53,7 @@ impl Runner {
         let drain_deadline = final_deadline - PRESENCE_CHECK_TIME.min(shutdown_timeout / 4);
 
         self.output.begin_stop(sending_deadline, drain_deadline);
+        self.end_standby(now);
         self.context.binding.forbid_rebinding();
         self.flow_control.begin_stop(why);
         self.update_flow();
@@ -77,6 +78,7 @@ impl Runner {
         Ok(Ended {
             drained,
             unfinished: unfinished.count(),
+            has_lost_nothing: unfinished.are_on_the_stream(),
         })
     }
 

@@ -18,7 +18,12 @@ impl Runner {
     /// Passes the state of the durable, which the monitor has read, to the parts that use it.
     pub(super) fn accept_response(&mut self, response: DurablePoll) -> Result<(), SourceError> {
         let now = Instant::now();
-        if response.poll_reason == PollReason::Handover {
+        let poll_reason = response.poll_reason;
+        match response.facts {
+            Ok(facts) => self.look_for_other_clients(facts, response.requested_at),
+            Err(_) => self.note_interruption(),
+        }
+        if poll_reason == PollReason::Handover {
             self.hand_over_if_others_pull(response.facts.as_ref().ok(), now);
         }
         let Some(facts) = self.monitor.accept(response, now)? else {
@@ -29,7 +34,10 @@ impl Runner {
         self.intake.note_durable(&facts, &mut self.output);
         self.note_activity(&facts, now);
         self.make_room_if_starved(&facts, now);
-        self.monitor.check_progress(facts, self.loop_state(), now);
+        // The other requests follow each other too quickly to show a standstill.
+        if poll_reason != PollReason::Standby {
+            self.monitor.check_progress(facts, self.loop_state(), now);
+        }
         Ok(())
     }
 
@@ -68,6 +76,7 @@ impl Runner {
                 || self.has_keys_behind_dead_letters()
                 || self.probation_turn.is_held_up(Instant::now())
                 || self.intake.catch_up().is_waiting()
+                || self.is_standing_by()
                 || self.intake.is_source_searching()
                 || self.output.waits_for_destination(),
             open_pulls: self.intake.open_pulls(),
@@ -128,6 +137,7 @@ impl Runner {
         self.output
             .start_due_probe(self.rejection_breaker.is_open(), now);
         self.ask_whether_others_pull(now);
+        self.keep_standby(now);
         self.monitor.request_if_due(now);
         self.intake.catch_up_mut().request_if_due(&self.output, now);
         if self.backfill.is_some() {

@@ -14,14 +14,14 @@ mod unread;
 use std::sync::Arc;
 
 use jetsink_base::reason::ReasonCode;
-use jetsink_delivery::{Budget, ConsumerFacts, Marker, Received, Source, SourceError};
+use jetsink_delivery::{Budget, Committed, ConsumerFacts, Marker, Received, Source, SourceError};
 use jetsink_message::envelope::Body;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::{debug, info};
 
 use self::catch_up::CatchUp;
-pub(super) use self::catch_up::PullConditions;
+pub(super) use self::catch_up::CatchUpPoll;
 use self::crash_loop_guard::CrashLoopGuard;
 use self::probation_batch::ProbationBatch;
 use self::steady_flow::SteadyFlow;
@@ -71,7 +71,9 @@ pub(super) enum IntakeEvent {
     /// The sink does not say whether it has a message.
     SinkUnresponsive,
     /// The state of the durable, for [`Intake::continue_catch_up`].
-    CatchUpResponse(catch_up::CatchUpPoll),
+    CatchUpResponse(CatchUpPoll),
+    /// The connection or the durable does not work at the moment.
+    PullFailed,
     /// Something that the intake has handled itself.
     Handled,
 }
@@ -180,7 +182,7 @@ impl Intake {
                 Ok(deliveries) => Ok(IntakeEvent::Pulled(deliveries)),
                 Err(SourceError::Again { detail }) => {
                     self.note_failed_pull(&detail);
-                    Ok(IntakeEvent::Handled)
+                    Ok(IntakeEvent::PullFailed)
                 }
                 Err(error) => Err(error.into()),
             }
@@ -207,20 +209,32 @@ impl Intake {
             self.flush_probation_batch(output);
         }
         let mut markers = Vec::new();
+        let mut stored = Vec::new();
         let drops_markers = self.stream_makes_markers && !self.sink_takes_markers;
         for delivery in deliveries {
             // `into_marker` allocates for each message that is not a marker.
             if !drops_markers {
-                self.accept_message(delivery, output, now);
+                self.accept_message(delivery, &mut stored, output, now);
                 continue;
             }
             match delivery.into_marker(drops_markers) {
                 Ok(marker) => markers.push(marker),
-                Err(delivery) => self.accept_message(*delivery, output, now),
+                Err(delivery) => self.accept_message(*delivery, &mut stored, output, now),
             }
         }
         if !markers.is_empty() {
             self.acknowledge_markers(markers);
+        }
+        if !stored.is_empty() {
+            debug!(
+                count = stored.len(),
+                "jetsink has stored these redelivered messages already, and only acknowledges them"
+            );
+            let settler = Arc::clone(&self.settler);
+            self.tasks.spawn(async move {
+                settler.acknowledge(stored).await;
+                None
+            });
         }
     }
 
@@ -256,8 +270,15 @@ impl Intake {
         });
     }
 
-    /// Takes one delivery into memory, unless a copy of the message is there already.
-    fn accept_message(&mut self, received: Received, output: &mut Output, now: Instant) {
+    /// Takes one delivery into memory, unless a copy of the message is there already. Moves it
+    /// to `stored` if it only needs its acknowledgement again.
+    fn accept_message(
+        &mut self,
+        received: Received,
+        stored: &mut Vec<Committed>,
+        output: &mut Output,
+        now: Instant,
+    ) {
         let envelope = received.envelope();
         if envelope.body == Body::Lost
             && self
@@ -270,7 +291,11 @@ impl Intake {
             return;
         }
         match self.context.unacked.arrive(received, now) {
-            Arrival::First(received) => self.route(received, output, now),
+            Arrival::First(received) => {
+                if let Some(received) = self.settler.unless_stored(received, stored) {
+                    self.route(received, output, now);
+                }
+            }
             Arrival::Copy { replaced } => {
                 self.context.metrics.second_deliveries.increment();
                 self.context
@@ -401,15 +426,13 @@ impl Intake {
     /// Passes the collected messages to `output` if the response shows that the wait is over.
     pub(super) fn continue_catch_up(
         &mut self,
-        response: &catch_up::CatchUpPoll,
-        pull_conditions: PullConditions,
+        response: &CatchUpPoll,
+        beyond_range: usize,
         output: &mut Output,
     ) {
         let is_standing_by = self.source.is_standing_by();
         let catch_up = &mut self.catch_up;
-        if let Some(left_behind) =
-            catch_up.accept(response, pull_conditions, is_standing_by, output)
-        {
+        if let Some(left_behind) = catch_up.accept(response, beyond_range, is_standing_by, output) {
             self.crash_loop_guard
                 .note_left_behind(left_behind, Instant::now());
         }

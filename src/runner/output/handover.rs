@@ -15,8 +15,10 @@ pub(crate) struct Handover {
     due: Option<Instant>,
     /// The ack wait of the current or the last durable.
     ack_wait: Duration,
-    /// Whether that durable delivers to one daemon at a time.
-    pub(crate) is_pinned: bool,
+    /// Whether one daemon at a time works on that durable.
+    pub(crate) has_one_worker: bool,
+    /// Since when this daemon has had no pull, so that a standby can show itself.
+    paused_since: Option<Instant>,
 }
 
 impl Handover {
@@ -28,6 +30,12 @@ impl Handover {
 
     pub(crate) fn restart_timer(&mut self, now: Instant) {
         self.due = Some(now + self.ack_wait);
+        self.paused_since = None;
+    }
+
+    /// Returns for how long this daemon has paused its pulls. The first call begins the pause.
+    pub(crate) fn pause(&mut self, now: Instant) -> Duration {
+        now - *self.paused_since.get_or_insert(now)
     }
 
     /// Stops the timer while the server is asked.

@@ -17,6 +17,7 @@ mod window;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_base::log_throttle::LogThrottle;
 use jetsink_delivery::{Committed, Received, Skipped};
 use jetsink_diagnostics::Detail;
 use jetsink_disposition::Fault;
@@ -51,6 +52,8 @@ pub(super) struct Output {
     /// The timer for giving stuck messages to other daemons.
     handover: Handover,
     wait_report: WaitReport,
+    /// Allows one line every 600 seconds about a sink that jetsink has given up on.
+    past_limit_log: LogThrottle<600>,
     /// `delivery.dead_letter_sequences`, as of the last reload.
     dead_letter_sequences: watch::Receiver<Vec<u64>>,
     phase: OutputPhase,
@@ -129,6 +132,7 @@ impl Output {
             held_acks: Vec::new(),
             handover: Handover::default(),
             wait_report: WaitReport::new(context, Instant::now()),
+            past_limit_log: LogThrottle::default(),
             dead_letter_sequences: watch::channel(settings.dead_letter_sequences.clone()).1,
             phase: OutputPhase::Running,
             redelivery: Redelivery::Now,
@@ -217,6 +221,13 @@ impl Output {
     }
 
     // Starting rounds
+
+    /// Makes the running rounds return the records that they have not sent.
+    pub(super) fn recall_unsent(&self) {
+        if let Some(key_order) = &self.queues.key_order {
+            key_order.interrupt();
+        }
+    }
 
     /// Ends the recall that keeps the order of keys, once all unsent records are back in the queues.
     pub(super) fn end_finished_recall(&self) {
@@ -625,10 +636,8 @@ impl Output {
     /// Gives messages back. If keys keep their order, it also interrupts the running rounds, which
     /// could otherwise send newer messages of the same keys.
     fn give_back_in_order(&mut self, work: Vec<Work>) {
-        if let Some(key_order) = &self.queues.key_order
-            && !work.is_empty()
-        {
-            key_order.interrupt();
+        if !work.is_empty() {
+            self.recall_unsent();
         }
         self.give_back(work);
     }

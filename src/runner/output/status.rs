@@ -9,6 +9,7 @@ use std::sync::Arc;
 use jetsink_diagnostics::{Detail, KnownCause};
 use jetsink_disposition::{Ground, RetryCause};
 use tokio::time::Instant;
+use tracing::error;
 
 use super::Output;
 use crate::modes::ActiveModes;
@@ -92,9 +93,9 @@ impl Output {
 
     /// Returns whether all writes fail here, so that another daemon should get the messages.
     pub(crate) fn nothing_succeeds(&self) -> bool {
-        // On a pinned durable, the next daemon would get the same refusals and restart the wait.
+        // A standby would get the same refusals and restart the wait.
         self.scheduler.nothing_succeeds()
-            && !(self.handover.is_pinned && self.waits_after_refusals())
+            && !(self.handover.has_one_worker && self.waits_after_refusals())
     }
 
     /// Returns whether messages wait for the repair of a sink that responds, and refuses them.
@@ -191,6 +192,13 @@ impl Output {
             .metrics
             .hold_active
             .set(i64::from(status.hold == Some(HoldReason::Outage)));
+        if self.has_given_up() && self.past_limit_log.is_due() {
+            let sink = self.rounds.writer.sink_name();
+            error!(
+                sink,
+                "{PAST_LIMIT_TEXT}; jetsink status shows how to redrive them"
+            );
+        }
         let is_sink_down = self.hold.sink_down().is_some();
         let pacer = self.rounds.writer.pacer();
         let pause = self.pause_end();

@@ -15,9 +15,8 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
-use jetsink_delivery::{Admitted, Committed, Order, Rejected, Sink, WeakKeyClaim};
+use jetsink_delivery::{Admitted, Order, Rejected, Sink, WeakKeyClaim};
 use jetsink_message::envelope::Identity;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
@@ -26,8 +25,8 @@ use super::claims::Claims;
 use crate::settings::DeliverySettings;
 use crate::work::PendingRetry;
 
-/// For this long, a failing record also holds back the keys that share its queue.
-const SHARED_WAIT: Duration = Duration::from_secs(2);
+/// The key of every record if all share one. No destination has this hash.
+const SHARED_KEY: u64 = 0;
 
 /// The records that wait for an older record of their key.
 pub(crate) type Followers = BTreeMap<Identity, PendingRetry>;
@@ -51,6 +50,9 @@ pub(crate) struct KeyOrder {
     /// Whether a key has its order only within a subject, because the lanes of `order = "subject"`
     /// are independent.
     is_per_subject: bool,
+    /// Whether all records count as one key. A subject is only a guess at the key: `orders.created`
+    /// and `orders.deleted` can concern the same row.
+    has_one_key: bool,
     /// `delivery.strict`: no record may pass a follower.
     strict: bool,
     rule: OrderingRule,
@@ -71,9 +73,9 @@ impl KeyOrder {
             sink: Arc::clone(sink),
             is_per_subject: settings.order == Order::Subject,
             strict: settings.strict,
-            claims: Mutex::new(Claims::new(
-                settings.partial_outages.has_subjects_as_keys && settings.order == Order::Stream,
-            )),
+            has_one_key: settings.partial_outages.has_subjects_as_keys
+                && settings.order == Order::Stream,
+            claims: Mutex::default(),
             is_interrupted: AtomicBool::new(false),
         })
     }
@@ -92,11 +94,15 @@ impl KeyOrder {
     fn key_of(&self, record: &Admitted) -> Option<u64> {
         record.claimed_key().or_else(|| {
             let key = self.sink.order_key(record.record())?;
-            Some(self.with_subject(key, &record.envelope().subject))
+            Some(self.key_in_order(key, &record.envelope().subject))
         })
     }
 
-    fn with_subject(&self, key: u64, subject: &str) -> u64 {
+    /// Widens or narrows the sink's key to what `delivery.order` asks for.
+    fn key_in_order(&self, key: u64, subject: &str) -> u64 {
+        if self.has_one_key {
+            return SHARED_KEY;
+        }
         if !self.is_per_subject {
             return key;
         }
@@ -136,27 +142,12 @@ impl KeyOrder {
     pub(crate) fn claim_rejected(&self, rejected: &mut Rejected) {
         let key = rejected.claimed_key().or_else(|| {
             let key = self.sink.order_key(&rejected.to_record())?;
-            Some(self.with_subject(key, &rejected.envelope().subject))
+            Some(self.key_in_order(key, &rejected.envelope().subject))
         });
         if let Some(key) = key {
             let claim = rejected.claim_key(key);
             self.claims.lock().insert(key, rejected.identity(), claim);
         }
-    }
-
-    /// Lets other keys pass a record that has just failed again, if it has waited long enough.
-    pub(crate) fn note_failure(&self, retry: &PendingRetry) {
-        let last = retry.history.last;
-        if last.is_some_and(|last| last.at - last.waiting_since >= SHARED_WAIT)
-            && let Some(key) = retry.record.claimed_key()
-        {
-            self.claims.lock().split_off(key, retry.record.identity());
-        }
-    }
-
-    pub(crate) fn note_stored(&self, committed: &[Committed]) {
-        let stored = committed.iter().map(Committed::identity);
-        self.claims.lock().note_stored(stored);
     }
 
     /// Frees the memory of all claims that have ended. Without this, a run of rejected messages
@@ -168,7 +159,7 @@ impl KeyOrder {
     /// Returns since when the record has claimed its key.
     pub(crate) fn claimed_since(&self, record: &Admitted) -> Option<Instant> {
         let claims = self.claims.lock();
-        let queue = claims.queue_of(record.claimed_key()?)?;
+        let queue = claims.queues.get(&record.claimed_key()?)?;
         Some(queue.get(&record.identity())?.since)
     }
 
@@ -185,10 +176,14 @@ impl KeyOrder {
         identity: Identity,
         is_wanted: fn(&WeakKeyClaim) -> bool,
     ) -> bool {
-        self.claims.lock().queue_of(key).is_some_and(|key_claims| {
-            let mut older = key_claims.range(..identity);
-            older.any(|(_, entry)| is_wanted(&entry.claim))
-        })
+        self.claims
+            .lock()
+            .queues
+            .get(&key)
+            .is_some_and(|key_claims| {
+                let mut older = key_claims.range(..identity);
+                older.any(|(_, entry)| is_wanted(&entry.claim))
+            })
     }
 
     /// Takes up to `count` followers that come directly after this record in the order of its key.
@@ -201,10 +196,9 @@ impl KeyOrder {
         let Some(key) = record.claimed_key() else {
             return Vec::new();
         };
-        let mut claims = self.claims.lock();
-        claims.split_off(key, record.identity());
+        let claims = self.claims.lock();
         let newer = (Excluded(record.identity()), Unbounded);
-        let queue = claims.queue_of(key).into_iter();
+        let queue = claims.queues.get(&key).into_iter();
         queue
             .flat_map(|queue| queue.range(newer))
             .filter(|(_, entry)| entry.is_alive())
@@ -227,7 +221,7 @@ impl KeyOrder {
         let overtakes = |record: &mut Admitted| {
             let Some((key, key_claims)) = self
                 .key_of(record)
-                .and_then(|key| claims.queues.get_key_value(&claims.queue_name(key)))
+                .and_then(|key| claims.queues.get_key_value(&key))
             else {
                 return false;
             };

@@ -1,5 +1,5 @@
 //! The hold: the sink cannot be reached. jetsink pulls nothing, keeps its messages or gives them
-//! back, and probes the sink until it works (docs/internals/guarantees.md#hold).
+//! back, and probes the sink until it works (docs/internals/guarantees.md#failed-writes).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
 //! Decides when failed messages get another *round*, an attempt to write a batch
-//! (docs/internals/guarantees.md#blame).
+//! (docs/internals/guarantees.md#failed-writes).
 //!
 //! A failed message is tried again once. Each further try waits until the sink has stored something
 //! else: only then can it tell anything about the message. While nothing is stored, trials find out

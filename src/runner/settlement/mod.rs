@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use jetsink_base::clock::Timestamp;
 use jetsink_delivery::{
-    CommitProof, Committed, Confirm, DeadLetterProof, DeadLettered, Marker, Presence, Settlement,
-    SkipProof, Skipped,
+    CommitProof, Committed, Confirm, DeadLetterProof, DeadLettered, Marker, Presence, Received,
+    RecentCommits, Settlement, SkipProof, Skipped,
 };
 use jetsink_disposition::RetryHistory;
 use jetsink_message::envelope::Identity;
@@ -59,6 +59,8 @@ pub(super) struct Settler {
     freeze: Arc<FreezeDetector>,
     /// How often the records that were given back have failed.
     returned_histories: Mutex<ReturnedHistories>,
+    /// `None` unless a second write of a message could set its key back.
+    recent_commits: Option<Mutex<RecentCommits>>,
     context: Arc<RunnerContext>,
 }
 
@@ -75,6 +77,7 @@ impl Settler {
             ownership: Ownership::new(ports.sink.profile().guarantee, settings).map(Arc::new),
             freeze: Arc::default(),
             returned_histories: Mutex::default(),
+            recent_commits: settings.keeps_key_order.then(Mutex::default),
             context: Arc::clone(context),
         }
     }
@@ -91,6 +94,9 @@ impl Settler {
         self.measure_lag(identities().map(|identity| identity.stored_at));
         let bytes = self.context.unacked.note_stored(identities());
         self.context.metrics.bytes_committed.add(bytes);
+        if let Some(recent_commits) = &self.recent_commits {
+            recent_commits.lock().note(&committed);
+        }
         let acks = committed.into_iter().map(Committed::acknowledge);
         self.sender.send(acks.collect()).await;
         jetsink_base::failpoint::hit("runner.after_ack");
@@ -102,6 +108,24 @@ impl Settler {
             proof.share(copy).ok().map(Committed::acknowledge)
         });
         self.sender.send(acks.collect()).await;
+    }
+
+    /// Moves a delivery to `stored` if the server has only forgotten its acknowledgement. Otherwise
+    /// returns it.
+    pub(super) fn unless_stored(
+        &self,
+        received: Received,
+        stored: &mut Vec<Committed>,
+    ) -> Option<Received> {
+        let Some(mut commits) = self.recent_commits.as_ref().map(Mutex::lock) else {
+            return Some(received);
+        };
+        commits.note_delivery(&received);
+        if !commits.has(received.identity()) {
+            return Some(received);
+        }
+        stored.extend(commits.share(received));
+        None
     }
 
     /// Acknowledges the skipped messages, and all copies of them that arrived meanwhile.
@@ -238,7 +262,7 @@ impl Settler {
             .iter()
             .map(|message| message.envelope().identity())
             .collect();
-        let presence = self.context.binding.presence(&identities).await;
+        let presence = self.context.binding.presence(&identities, None).await;
         let bound = self.context.binding.get();
         let common_delay = bound
             .map(|bound| bound.durable.ack_wait)
@@ -329,7 +353,7 @@ impl Settler {
 
     /// Keeps the server from redelivering the messages in memory. Never ends.
     pub(super) async fn extend_leases(self: Arc<Self>) {
-        lease::extend_leases(&self.context, self.ownership.as_deref()).await;
+        lease::extend_leases(&self.context, self.ownership.as_deref(), &self.freeze).await;
     }
 }
 

@@ -47,9 +47,7 @@ pub struct SinkFacts {
     pub key: Option<RecordKey>,
     /// The table in which the sink records the messages that it has applied.
     pub ledger: Option<String>,
-    /// Unless `[delivery]` allows any order, jetsink keeps that of each
-    /// [`order_key`](jetsink_delivery::Sink::order_key).
-    pub keeps_key_order: bool,
+    pub key_order: KeyOrder,
     pub late_write: LateWrite,
     pub deletes: DeleteHandling,
     /// The settings in use without which the sink would take the same messages, but store other
@@ -92,6 +90,27 @@ impl std::fmt::Debug for SinkFacts {
         facts
             .field("destination", &self.destination)
             .finish_non_exhaustive()
+    }
+}
+
+/// How far the messages of each [`order_key`](jetsink_delivery::Sink::order_key) keep their order,
+/// unless `[delivery]` allows any order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyOrder {
+    Ignored,
+    /// Several daemons can work at once, each in its own order.
+    InEachDaemon,
+    /// The last write wins, so one daemon works, and the others stand by.
+    Kept,
+}
+
+impl KeyOrder {
+    pub const fn kept_if(last_write_wins: bool) -> Self {
+        if last_write_wins {
+            Self::Kept
+        } else {
+            Self::Ignored
+        }
     }
 }
 

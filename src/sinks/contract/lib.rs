@@ -38,7 +38,7 @@ pub use abilities::Abilities;
 pub use address::SinkAddress;
 pub use copy_route::CopyRoute;
 pub use facts::{
-    BatchDefaults, CommandFacts, DeliveryNeeds, DestinationKind, ExclusiveUse, LateWrite,
+    BatchDefaults, CommandFacts, DeliveryNeeds, DestinationKind, ExclusiveUse, KeyOrder, LateWrite,
     RecordKey, Sharing, WrittenIn,
 };
 pub use facts::{FactsContext, SinkFacts};

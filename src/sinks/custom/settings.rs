@@ -12,8 +12,8 @@ use jetsink_message::envelope::SourceNames;
 use jetsink_message::record::Record;
 use jetsink_sinks_contract::deletes::DeleteHandling;
 use jetsink_sinks_contract::{
-    DeliveryNeeds, DestinationCheck, DestinationKind, FactsContext, LateWrite, OpenError, Sharing,
-    SinkAddress, SinkFacts, SinkInput, SinkSettings,
+    DeliveryNeeds, DestinationCheck, DestinationKind, FactsContext, KeyOrder, LateWrite, OpenError,
+    Sharing, SinkAddress, SinkFacts, SinkInput, SinkSettings,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -65,7 +65,7 @@ impl SinkSettings for CustomSettings {
             has_lasting_effects: true,
             key: None,
             ledger: None,
-            keeps_key_order: true,
+            key_order: KeyOrder::InEachDaemon,
             late_write: LateWrite::Harmless,
             deletes: DeleteHandling::STORED,
             decisive_settings: Vec::new(),

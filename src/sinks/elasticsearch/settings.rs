@@ -18,7 +18,7 @@ use jetsink_sinks_contract::misreading::KeyValue;
 use jetsink_sinks_contract::url::{UrlSettings, UrlSource};
 use jetsink_sinks_contract::{
     Abilities, BatchDefaults, DeliveryNeeds, DestinationCheck, DestinationKind, FactsContext,
-    LateWrite, OpenError, Outage, ReadBack, ReadBackError, RecordKey, RowValue, Sharing,
+    KeyOrder, LateWrite, OpenError, Outage, ReadBack, ReadBackError, RecordKey, RowValue, Sharing,
     SinkAddress, SinkFacts, SinkInput, SinkSettings, TableRows,
 };
 use jetsink_sinks_kit::tls::TlsFiles;
@@ -516,7 +516,7 @@ impl SinkSettings for ElasticsearchSettings {
             has_lasting_effects: false,
             key: self.record_key(),
             ledger: None,
-            keeps_key_order: false,
+            key_order: KeyOrder::Ignored,
             late_write: LateWrite::Harmless,
             deletes: DeleteHandling {
                 of_bucket: self.bucket_deletes(),

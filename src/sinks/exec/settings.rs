@@ -15,8 +15,8 @@ use jetsink_sinks_contract::deletes::DeleteHandling;
 use jetsink_sinks_contract::misreading::{Corrected, Misreading};
 use jetsink_sinks_contract::{
     Abilities, BatchDefaults, CommandFacts, DeliveryNeeds, DestinationCheck, DestinationKind,
-    FactsContext, LateWrite, OpenError, Sharing, SinkAddress, SinkFacts, SinkInput, SinkSettings,
-    WrittenIn,
+    FactsContext, KeyOrder, LateWrite, OpenError, Sharing, SinkAddress, SinkFacts, SinkInput,
+    SinkSettings, WrittenIn,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -185,7 +185,7 @@ impl SinkSettings for ExecSettings {
             key: None,
             ledger: None,
             // Only the command knows what it does, so it may overwrite.
-            keeps_key_order: self.each_message,
+            key_order: KeyOrder::kept_if(self.each_message),
             late_write: LateWrite::Harmless,
             deletes: DeleteHandling::STORED,
             decisive_settings: Vec::new(),

@@ -13,8 +13,8 @@ use jetsink_sinks_contract::archive::ArchiveReader;
 use jetsink_sinks_contract::deletes::DeleteHandling;
 use jetsink_sinks_contract::{
     Abilities, DeliveryNeeds, DestinationCheck, DestinationKind, ExclusiveUse, FactsContext,
-    LateWrite, OpenError, ReadBack, ReadBackError, Sharing, SinkAddress, SinkFacts, SinkInput,
-    SinkSettings,
+    KeyOrder, LateWrite, OpenError, ReadBack, ReadBackError, Sharing, SinkAddress, SinkFacts,
+    SinkInput, SinkSettings,
 };
 use jetsink_sinks_kit::disk::{self, Layout, OutputDirectory, Partition};
 use jetsink_sinks_kit::format::archive_of_directory;
@@ -76,7 +76,7 @@ impl SinkSettings for FilesSettings {
             has_lasting_effects: false,
             key: None,
             ledger: None,
-            keeps_key_order: false,
+            key_order: KeyOrder::Ignored,
             late_write: LateWrite::Harmless,
             deletes: DeleteHandling::STORED,
             decisive_settings: Vec::new(),

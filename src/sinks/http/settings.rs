@@ -18,7 +18,8 @@ use jetsink_sinks_contract::misreading::{Corrected, KeyValue, Misreading};
 use jetsink_sinks_contract::url::{UrlSettings, UrlSource};
 use jetsink_sinks_contract::{
     Abilities, BatchDefaults, DeliveryNeeds, DestinationCheck, DestinationKind, FactsContext,
-    LastWriteWins, LateWrite, OpenError, Sharing, SinkAddress, SinkFacts, SinkInput, SinkSettings,
+    KeyOrder, LastWriteWins, LateWrite, OpenError, Sharing, SinkAddress, SinkFacts, SinkInput,
+    SinkSettings,
 };
 use jetsink_sinks_kit::tls::TlsFiles;
 use jetsink_sinks_web::oauth::OAuth2Settings;
@@ -364,7 +365,7 @@ impl SinkSettings for HttpSettings {
             has_lasting_effects: true,
             key: None,
             ledger: None,
-            keeps_key_order: self.overwrites_destinations(),
+            key_order: KeyOrder::kept_if(self.overwrites_destinations()),
             late_write: if self.updates_fixed_url() {
                 LateWrite::ReplacesFixedUrl
             } else {

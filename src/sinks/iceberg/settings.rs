@@ -14,8 +14,8 @@ use jetsink_sinks_contract::abilities::{Auditable, Tabular};
 use jetsink_sinks_contract::deletes::DeleteHandling;
 use jetsink_sinks_contract::{
     Abilities, BatchDefaults, DeliveryNeeds, DestinationCheck, DestinationKind, FactsContext,
-    LateWrite, OpenError, ReadBack, ReadBackError, Sharing, SinkAddress, SinkFacts, SinkSettings,
-    TableOutline, TableRows,
+    KeyOrder, LateWrite, OpenError, ReadBack, ReadBackError, Sharing, SinkAddress, SinkFacts,
+    SinkSettings, TableOutline, TableRows,
 };
 use jetsink_sinks_parquet::{
     BUILTIN_COLUMNS, IDENTITY_COLUMNS, ParquetEncoder, check_columns, outline,
@@ -183,7 +183,7 @@ impl SinkSettings for IcebergSettings {
             has_lasting_effects: false,
             key: None,
             ledger: None,
-            keeps_key_order: false,
+            key_order: KeyOrder::Ignored,
             late_write: LateWrite::Harmless,
             deletes: DeleteHandling::STORED,
             decisive_settings: Vec::new(),

@@ -15,9 +15,9 @@ use jetsink_sinks_contract::deletes::{BucketDeletes, DeleteHandling};
 use jetsink_sinks_contract::facts::names_in_use;
 use jetsink_sinks_contract::misreading::{Corrected, KeyValue, Misreading};
 use jetsink_sinks_contract::{
-    Abilities, DeliveryNeeds, DestinationCheck, DestinationKind, FactsContext, LastWriteWins,
-    LateWrite, ListedData, MessageList, OpenError, Sharing, SinkAddress, SinkFacts, SinkInput,
-    SinkSettings,
+    Abilities, DeliveryNeeds, DestinationCheck, DestinationKind, FactsContext, KeyOrder,
+    LastWriteWins, LateWrite, ListedData, MessageList, OpenError, Sharing, SinkAddress, SinkFacts,
+    SinkInput, SinkSettings,
 };
 use jetsink_sinks_kit::tls::TlsFiles;
 use jetsink_sinks_web::oauth::OAuth2Settings;
@@ -399,7 +399,7 @@ impl SinkSettings for KafkaSettings {
             has_lasting_effects: true,
             key: None,
             ledger: None,
-            keeps_key_order: self.key.is_some(),
+            key_order: KeyOrder::kept_if(self.key.is_some()),
             late_write: LateWrite::replacing_if(self.has_shared_keys()),
             deletes: DeleteHandling {
                 of_bucket: self.bucket_deletes(),

@@ -19,7 +19,8 @@ use jetsink_sinks_contract::misreading::{Corrected, KeyValue, Misreading};
 use jetsink_sinks_contract::url::{UrlSettings, UrlSource};
 use jetsink_sinks_contract::{
     Abilities, DeliveryNeeds, DestinationCheck, DestinationKind, ExclusiveUse, FactsContext,
-    LastWriteWins, LateWrite, OpenError, Sharing, SinkAddress, SinkFacts, SinkInput, SinkSettings,
+    KeyOrder, LastWriteWins, LateWrite, OpenError, Sharing, SinkAddress, SinkFacts, SinkInput,
+    SinkSettings,
 };
 use jetsink_sinks_kit::tls::TlsFiles;
 use schemars::JsonSchema;
@@ -344,7 +345,7 @@ impl SinkSettings for MqttSettings {
             has_lasting_effects: true,
             key: None,
             ledger: None,
-            keeps_key_order: replaces_values,
+            key_order: KeyOrder::kept_if(replaces_values),
             late_write: LateWrite::replacing_if(replaces_values),
             deletes: DeleteHandling {
                 of_bucket: self.bucket_deletes(),

@@ -19,7 +19,7 @@ use jetsink_sinks_contract::abilities::Overwriting;
 use jetsink_sinks_contract::deletes::{BucketDeletes, DeleteHandling};
 use jetsink_sinks_contract::misreading::{Corrected, KeyValue, Misreading};
 use jetsink_sinks_contract::{
-    Abilities, CopyRoute, DeliveryNeeds, DestinationCheck, DestinationKind, FactsContext,
+    Abilities, CopyRoute, DeliveryNeeds, DestinationCheck, DestinationKind, FactsContext, KeyOrder,
     LastWriteWins, LateWrite, OpenError, Sharing, SinkAddress, SinkFacts, SinkInput, SinkSettings,
 };
 use schemars::JsonSchema;
@@ -240,7 +240,7 @@ impl SinkSettings for NatsSettings {
             has_lasting_effects: true,
             key: None,
             ledger: None,
-            keeps_key_order: replaces_values,
+            key_order: KeyOrder::kept_if(replaces_values),
             late_write: LateWrite::replacing_if(replaces_values),
             deletes: DeleteHandling {
                 of_bucket: BucketDeletes::by_templates(&[("subject", &self.subject)])

@@ -22,7 +22,7 @@ use jetsink_sinks_contract::hazard::Hazard;
 use jetsink_sinks_contract::url::{UrlSettings, UrlSource};
 use jetsink_sinks_contract::{
     Abilities, BatchDefaults, ColumnDifferences, DeliveryNeeds, DestinationCheck, DestinationKind,
-    ExclusiveUse, FactsContext, LateWrite, OpenError, ReadBack, ReadBackError, Sharing,
+    ExclusiveUse, FactsContext, KeyOrder, LateWrite, OpenError, ReadBack, ReadBackError, Sharing,
     SinkAddress, SinkFacts, SinkInput, SinkSettings, TableOutline, TableRows, UnrecognizedContents,
 };
 use jetsink_sinks_kit::disk::{Owner, Partition, check_directory_for};
@@ -412,7 +412,7 @@ impl SinkSettings for ObjectStoreSettings {
             has_lasting_effects: false,
             key: None,
             ledger: None,
-            keeps_key_order: false,
+            key_order: KeyOrder::Ignored,
             late_write: LateWrite::Harmless,
             deletes: DeleteHandling::STORED,
             decisive_settings: Vec::new(),

@@ -9,8 +9,8 @@ use jetsink_message::envelope::SourceNames;
 use jetsink_message::record::{PayloadMode, Record, RecordContent, RecordEncoder};
 use jetsink_sinks_contract::deletes::DeleteHandling;
 use jetsink_sinks_contract::{
-    Abilities, DeliveryNeeds, DestinationKind, FactsContext, LateWrite, OpenError, Sharing,
-    SinkAddress, SinkFacts, SinkInput, SinkSettings,
+    Abilities, DeliveryNeeds, DestinationKind, FactsContext, KeyOrder, LateWrite, OpenError,
+    Sharing, SinkAddress, SinkFacts, SinkInput, SinkSettings,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -46,7 +46,7 @@ impl SinkSettings for StdoutSettings {
             ledger: None,
             // The lines that a reader has left unread must come before newer ones in the next run. They have
             // no key, so none waits within a run.
-            keeps_key_order: true,
+            key_order: KeyOrder::InEachDaemon,
             late_write: LateWrite::Harmless,
             deletes: DeleteHandling::STORED,
             decisive_settings: Vec::new(),

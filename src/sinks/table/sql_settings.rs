@@ -29,8 +29,9 @@ use jetsink_sinks_contract::sql::failure::SqlFailure;
 use jetsink_sinks_contract::sql::sink::{PayloadUpdate, SqlSink};
 use jetsink_sinks_contract::{
     Abilities, BatchDefaults, ColumnFill, ColumnLimits, DeliveryNeeds, DestinationCheck,
-    DestinationKind, FactsContext, LateWrite, OpenError, ReadBack, ReadBackError, ReadScope,
-    Sharing, Shorthand, SinkAddress, SinkFacts, SinkInput, SinkSettings, TableOutline, TableRows,
+    DestinationKind, FactsContext, KeyOrder, LateWrite, OpenError, ReadBack, ReadBackError,
+    ReadScope, Sharing, Shorthand, SinkAddress, SinkFacts, SinkInput, SinkSettings, TableOutline,
+    TableRows,
 };
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
@@ -269,7 +270,7 @@ impl<S: SqlSettings + Clone> SinkSettings for Sql<S> {
             key,
             ledger: outline.ledger.clone(),
             // With `key`, the ledger recognizes a late message.
-            keeps_key_order: table.key.is_empty() && outline.can_set_rows_back,
+            key_order: KeyOrder::kept_if(table.key.is_empty() && outline.can_set_rows_back),
             late_write: if outline.can_set_rows_back {
                 LateWrite::SetsRowsBack
             } else {

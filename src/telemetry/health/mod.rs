@@ -166,7 +166,12 @@ impl Health {
     /// Whether another reason explains this one, so that a second warning would say nothing new.
     pub(super) fn is_consequence(&self, reason: NotReady) -> bool {
         (NEED_A_CONNECTION.contains(&reason) && self.has_reason(NotReady::Disconnected))
-            || (reason == NotReady::MessagesWaiting && self.has_reason(NotReady::SinkDown))
+            || (reason == NotReady::MessagesWaiting && self.stores_nothing())
+    }
+
+    /// Whether the sink is down, or nearly every message is rejected.
+    pub fn stores_nothing(&self) -> bool {
+        self.has_reason(NotReady::SinkDown) || self.has_reason(NotReady::TooManyRejections)
     }
 
     /// Removes a reason.

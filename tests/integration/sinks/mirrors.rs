@@ -12,10 +12,13 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
+use async_nats::ConnectOptions;
 use axum::http::{Method, StatusCode};
 use axum::response::IntoResponse as _;
 use jetsink_base::backoff::Rng;
-use jetsink_harness::{Daemon, Endpoint, Rig, RigPlan, Settings, ensure, eventually, jetsink};
+use jetsink_harness::{
+    Client, Cluster, Daemon, Endpoint, Proxy, Rig, RigPlan, Settings, ensure, eventually, jetsink,
+};
 use serde_json::{Value, json};
 
 use super::exec::command_sink::with_script;
@@ -70,19 +73,96 @@ impl Failures {
     }
 }
 
-/// A rig whose ack wait is short, but long enough that a busy machine causes no redelivery.
-pub(super) async fn rig() -> Rig {
+/// The ack wait is short, but long enough that a busy machine causes no redelivery.
+fn plan() -> RigPlan {
     let plan = RigPlan::unlimited_deliveries().durable("ack_wait", 8_000_000_000_u64);
-    plan.durable("max_ack_pending", 10_000).start().await
+    plan.durable("max_ack_pending", 10_000)
 }
 
-struct Publisher<'a> {
-    rig: &'a Rig,
+pub(super) async fn rig() -> Rig {
+    plan().start().await
+}
+
+/// A replicated stream and durable. The daemons connect to the rig's server, and the test to the
+/// two others.
+pub(super) struct Scenario {
+    pub(super) rig: Rig,
+    _others: Cluster,
     rng: Rng,
     published: u64,
 }
 
-impl Publisher<'_> {
+impl Scenario {
+    pub(super) async fn start(seed: u64) -> Self {
+        let (mut others, _) = Cluster::start().await;
+        let server = others.nodes.remove(0);
+        let client = Client::connect_to(others.urls(), ConnectOptions::new()).await;
+        let plan = plan()
+            .source("num_replicas", 3)
+            .dead_letters("num_replicas", 3);
+        plan.make(&client).await;
+        client.durable_with_leader().await;
+        Self {
+            rig: Rig::on(server, client),
+            _others: others,
+            rng: Rng::seeded(seed),
+            published: 0,
+        }
+    }
+
+    /// Sends updates and deletes through one kind of trouble after the other, and compares the
+    /// destination after each of them.
+    pub(super) async fn ends_in_the_last_state(
+        mut self,
+        mut settings: Settings,
+        mirror: &impl Mirror,
+    ) {
+        let link = Proxy::start(self.rig.server.port()).await;
+        settings
+            .unset("delivery.batch_size")
+            .unset("delivery.crash_limit")
+            .set("nats.servers", vec![link.url()])
+            .set("delivery.retry.initial", "20ms")
+            .set("delivery.retry.max", "200ms");
+        let mut daemon = Daemon::start(&settings, &[]);
+        self.compare("failed writes", &mut daemon, mirror).await;
+
+        for step in ["a clean restart", "a kill"] {
+            self.leave_unstored(&mut daemon, mirror).await;
+            if step == "a kill" {
+                daemon.kill();
+            } else {
+                daemon.stop().await;
+            }
+            mirror.set_outage(false).await;
+            daemon = Daemon::start(&settings, &[]);
+            self.compare(step, &mut daemon, mirror).await;
+        }
+
+        self.lose_deliveries(&link).await;
+        self.compare("a lost connection", &mut daemon, mirror).await;
+
+        self.publish().await;
+        self.rig.server.kill();
+        self.rig.server.restart().await;
+        self.rig.client.all_replicas_current("SRC").await;
+        self.compare("a killed server", &mut daemon, mirror).await;
+
+        self.publish().await;
+        self.rig.client.durable_with_leader().await;
+        let step_down = "CONSUMER.LEADER.STEPDOWN.SRC.w";
+        self.rig.client.api(step_down, &Value::Null).await;
+        self.compare("a change of leader", &mut daemon, mirror)
+            .await;
+
+        let mut second = Daemon::start(&settings, &[]);
+        self.compare("a second daemon", &mut second, mirror).await;
+        daemon.stop().await;
+        self.compare("a takeover", &mut second, mirror).await;
+        second.stop().await;
+        assert_eq!(self.rig.dead_letters().await, [0; 0]);
+    }
+
     /// Publishes a message for most keys.
     async fn publish(&mut self) {
         for _ in 0..20 + self.rng.below(20) {
@@ -93,51 +173,32 @@ impl Publisher<'_> {
             self.rig.client.publish(&subject, body.to_string()).await;
         }
     }
-}
 
-/// Sends updates and deletes through failed writes, a clean restart and a kill, and compares the
-/// destination after each of them.
-pub(super) async fn ends_in_the_last_state(
-    rig: &Rig,
-    mut settings: Settings,
-    mirror: &impl Mirror,
-    seed: u64,
-) {
-    settings
-        .unset("delivery.batch_size")
-        .set("delivery.retry.initial", "20ms")
-        .set("delivery.retry.max", "200ms");
-    let mut publisher = Publisher {
-        rig,
-        rng: Rng::seeded(seed),
-        published: 0,
-    };
-    let mut daemon = Daemon::start(&settings, &[]);
-    for step in ["failed writes", "a clean restart", "a kill"] {
-        if step != "failed writes" {
-            mirror.set_outage(true).await;
-            publisher.publish().await;
-            eventually("the outage shows", async || {
-                ensure(!daemon.readiness().await?.ready, "ready")
-            })
-            .await;
-            if step == "a kill" {
-                daemon.kill();
-            } else {
-                daemon.stop().await;
-            }
-            rig.client.has_no_open_pull("SRC", "w").await;
-            mirror.set_outage(false).await;
-            daemon = Daemon::start(&settings, &[]);
-        }
-        publisher.publish().await;
-        rig.drained().await;
+    async fn leave_unstored(&mut self, daemon: &mut Daemon, mirror: &impl Mirror) {
+        mirror.set_outage(true).await;
+        self.publish().await;
+        eventually("the outage shows", async || {
+            ensure(!daemon.readiness().await?.ready, "ready")
+        })
+        .await;
+    }
+
+    async fn lose_deliveries(&mut self, link: &Proxy) {
+        self.rig.has_open_pull().await;
+        link.hold_answers_after(0);
+        self.publish().await;
+        link.refuse();
+        link.open();
+    }
+
+    /// Publishes newer messages, and compares the destination once all are settled.
+    async fn compare(&mut self, step: &str, daemon: &mut Daemon, mirror: &impl Mirror) {
+        self.publish().await;
+        self.rig.drained().await;
         daemon.ready().await;
-        let expected = state_after(1..=publisher.published);
+        let expected = state_after(1..=self.published);
         assert_eq!(mirror.state().await, expected, "{step}: {}", daemon.log());
     }
-    daemon.stop().await;
-    assert_eq!(rig.dead_letters().await, [0; 0]);
 }
 
 struct RestApi {
@@ -182,11 +243,11 @@ async fn a_rest_api_ends_in_the_last_state() {
             StatusCode::OK.into_response()
         }
     });
-    let rig = rig().await;
+    let scenario = Scenario::start(1).await;
     let sink = "[sink.http]\nmethod = 'PUT'\nurl = 'https://example.com/{payload.key}'\n\
                 delete_when = 'payload.gone'\nheaders.x-number = '{payload.n}'";
-    let settings = settings(&rig, &api.endpoint, sink);
-    Box::pin(ends_in_the_last_state(&rig, settings, &api, 1)).await;
+    let settings = settings(&scenario.rig, &api.endpoint, sink);
+    Box::pin(scenario.ends_in_the_last_state(settings, &api)).await;
 }
 
 #[tokio::test]
@@ -235,14 +296,15 @@ const APPLY: &str = r#"echo "$(cat)" >>applied"#;
 
 #[tokio::test]
 async fn a_command_ends_in_the_last_state() {
-    let rig = rig().await;
+    let scenario = Scenario::start(2).await;
     let script = format!(
         "[ -s outage ] && exit 1
          [ $((MESSAGE_SEQUENCE % 7)) = 0 ] && mkdir failed$MESSAGE_SEQUENCE 2>/dev/null && exit 1
          {APPLY}"
     );
-    let (settings, command) = (with_script(&rig, &script), Command(rig.folder().into()));
-    Box::pin(ends_in_the_last_state(&rig, settings, &command, 2)).await;
+    let settings = with_script(&scenario.rig, &script);
+    let command = Command(scenario.rig.folder().into());
+    Box::pin(scenario.ends_in_the_last_state(settings, &command)).await;
 }
 
 /// Publishes 30 messages of one subject, and returns the settings for a command with this guard.

@@ -364,6 +364,7 @@ impl Durable {
                 .first_key_value()
                 .map_or(memory.delivered, |(&first, _)| first - 1),
             delivered: memory.delivered,
+            last_delivery: memory.consumer_sequence,
             paused: false,
         }
     }

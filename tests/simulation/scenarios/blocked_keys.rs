@@ -172,13 +172,18 @@ async fn subjects_keep_the_order_of_the_stream_through_an_outage() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn other_subjects_pass_a_message_that_keeps_failing() {
-    let mut world = with_subjects_as_keys(1);
-    world.warehouses[0].set_record_fault(1, Some(RecordFault::Individual));
-    world.start_all();
-    world.pass(10 * SECOND).await;
-    let others = (1..=100).filter(|sequence| sequence % 3 != 1);
-    assert_eq!(stored_sequences(&world), Vec::from_iter(others));
-    assert!(world.settle_down(12 * MINUTE).await);
-    assert_eq!(dead_letter_sequences(&world), [1]);
+async fn a_message_that_keeps_failing_holds_all_subjects_unless_only_subjects_keep_their_order() {
+    for (order, is_held) in [(Order::Stream, true), (Order::Subject, false)] {
+        let mut world = with_subjects_as_keys(1);
+        world.setup.delivery.order = order;
+        world.warehouses[0].set_record_fault(1, Some(RecordFault::Individual));
+        world.start_all();
+        world.pass(9 * MINUTE).await;
+        let mut stored = stored_sequences(&world);
+        stored.sort_unstable();
+        let others = (1..=100).filter(|sequence| !is_held && sequence % 3 != 1);
+        assert_eq!(stored, Vec::from_iter(others));
+        assert!(world.settle_down(3 * MINUTE).await);
+        assert_eq!(dead_letter_sequences(&world), [1]);
+    }
 }

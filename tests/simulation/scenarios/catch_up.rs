@@ -1,5 +1,4 @@
-//! With `delivery.strict` the order survives crashes and lost deliveries, and no wait for missing
-//! messages lasts for ever.
+//! With `delivery.strict` the order survives crashes and lost deliveries.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -182,17 +181,23 @@ async fn the_wait_ends_when_the_stream_removes_the_missing_messages() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn more_missing_messages_than_fit_in_memory_cost_the_order_and_nothing_else() {
+async fn more_missing_messages_than_fit_in_memory_keep_the_order() {
     let mut world = after_a_crash(setup()).await;
     world.setup.delivery.batch_size = 10;
-    let took = settle(&mut world).await;
-    assert!(took < 2 * ACK_WAIT, "{took:?}");
-    assert_eq!(world.abandoned_catch_ups(), 1);
-    assert_eq!(world.warehouses[0].len(), 1_000);
+    world.pass(3 * ACK_WAIT).await;
+    if world.backlog() != Some(0) {
+        let reasons = world.daemons[0].as_ref().unwrap().health.reasons();
+        assert!(format!("{reasons:?}").contains("raise delivery.max_in_flight_batches"));
+    }
+    world.stop(0).await;
+    world.setup.delivery.max_in_flight_batches = 30;
+    world.start(0);
+    settle(&mut world).await;
+    assert_in_order(&world, 1_000);
 }
 
 #[tokio::test(start_paused = true)]
-async fn two_daemons_on_a_shared_durable_wait_for_each_other_only_once() {
+async fn two_daemons_on_a_shared_durable_keep_the_order() {
     let mut world = World::new(Setup {
         daemons: 2,
         ..setup()
@@ -202,7 +207,7 @@ async fn two_daemons_on_a_shared_durable_wait_for_each_other_only_once() {
     world.start_all();
     let took = settle(&mut world).await;
     assert!(took < 4 * ACK_WAIT, "{took:?}");
-    assert!((1..=2).contains(&world.abandoned_catch_ups()));
+    assert_in_order(&world, 10_000);
     let commits = count(&world, |step| matches!(step, Step::Committed { .. }));
     assert_eq!(commits, 10_000);
 }

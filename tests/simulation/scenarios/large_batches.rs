@@ -18,6 +18,7 @@ const SLOW: Duration = Duration::from_micros(1430);
 const CLEAN_STOP: Option<Ended> = Some(Ended {
     drained: true,
     unfinished: 0,
+    has_lost_nothing: true,
 });
 
 fn backlog(messages: usize, time_per_row: Duration) -> World {

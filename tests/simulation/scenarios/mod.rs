@@ -26,6 +26,7 @@ mod several_daemons;
 mod sink_trouble;
 #[cfg(feature = "_full-tests")]
 mod slow_batches;
+mod standby;
 mod stopping;
 #[cfg(feature = "_full-tests")]
 mod throttled_batches;

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use jetsink_diagnostics::NotReady;
 use jetsink_disposition::GiveUpAfter;
 use jetsink_doubles::{Conduct, RecordFault};
 use jetsink_runner::DeliverySettings;
 
-use super::{is_ready, publish, until};
+use super::{dead_letter_sequences, is_ready, publish, until};
 use crate::model_stream::DurableConfig;
 use crate::world::{Setup, World};
 
@@ -54,10 +55,11 @@ async fn the_default_wait_is_ten_minutes_and_a_quiet_time_or_a_stored_message_re
     until(&mut world, 2 * MINUTE, "ready", |world| is_ready(world, 0)).await;
     world.warehouses[0].set_record_fault(2001, Some(RecordFault::Refused));
     publish(&world, 1);
-    world.pass(MINUTE / 20).await;
+    // The sink has still stored nothing, and the quiet time has earned it a new wait.
+    world.pass(9 * MINUTE).await;
     assert_eq!(
         (is_ready(&world, 0), world.server.dead_letters().len()),
-        (false, 2001)
+        (false, 2000)
     );
     publish(&world, 1);
     until(&mut world, MINUTE, "ready", |world| is_ready(world, 0)).await;
@@ -142,6 +144,56 @@ async fn never_strict_and_the_order_of_keys_keep_the_pause() {
         let mut world = world(300, change);
         world.pass(HOUR).await;
         assert_eq!(world.server.dead_letters().len(), 16);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_wait_is_reported_with_its_end_and_not_as_a_sink_that_is_down() {
+    let mut world = world(300, |_| {});
+    for (time, text) in [
+        (MINUTE, "waits for a repair until"),
+        (10 * MINUTE, "has passed"),
+    ] {
+        world.pass(time).await;
+        let reasons = world.daemons[0].as_ref().unwrap().health.reasons();
+        let detail = |wanted| reasons.iter().find(|(reason, _)| *reason == wanted);
+        assert!(
+            detail(NotReady::TooManyRejections)
+                .unwrap()
+                .1
+                .contains(text)
+        );
+        assert_eq!(detail(NotReady::SinkDown), None);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_bad_message_at_a_start_does_not_wait_like_an_outage() {
+    let changes: [fn(&mut DeliverySettings); 4] = [
+        |_| {},
+        |delivery| delivery.strict = true,
+        |delivery| (delivery.strict, delivery.keeps_key_order) = (true, true),
+        |delivery| {
+            delivery.keeps_key_order = true;
+            delivery.partial_outages.has_subjects_as_keys = true;
+            delivery.partial_outages.needs_whole_history = true;
+        },
+    ];
+    for change in changes {
+        for fault in [RecordFault::Refused, RecordFault::RefusedSomewhere] {
+            let mut world = world(0, change);
+            world.warehouses[0].set_latency(MINUTE / 6);
+            world.warehouses[0].set_record_fault(1, Some(fault));
+            publish(&world, 40);
+            until(&mut world, MINUTE, "a write runs", |world| {
+                world.in_hand() > 20
+            })
+            .await;
+            world.crash(0, Duration::ZERO);
+            world.warehouses[0].set_latency(Duration::from_millis(1));
+            assert!(world.settle_down(MINUTE).await, "{:?}", world.setup);
+            assert_eq!(dead_letter_sequences(&world), [1], "{:?}", world.setup);
+        }
     }
 }
 

@@ -37,7 +37,8 @@ async fn a_stop_in_full_flow_writes_what_is_in_hand_and_repeats_nothing() {
         ended,
         Some(Ended {
             drained: true,
-            unfinished: 0
+            unfinished: 0,
+            has_lost_nothing: true,
         })
     );
     assert_eq!(world.server.facts().map(|facts| facts.ack_pending), Some(0));
@@ -84,7 +85,10 @@ async fn a_stop_with_a_sink_that_hangs_ends_in_time_and_loses_nothing() {
         "{:?}",
         began.elapsed()
     );
-    assert!(!ended.drained && ended.unfinished > 0, "{ended:?}");
+    assert!(
+        !ended.drained && ended.unfinished > 0 && ended.has_lost_nothing,
+        "{ended:?}"
+    );
     world.warehouses[0].set_conduct(Conduct::Works);
     world.start(0);
     settle_and_check(
@@ -122,7 +126,8 @@ async fn a_stop_on_hold_gives_everything_back_at_once() {
         ended,
         Some(Ended {
             drained: true,
-            unfinished: 0
+            unfinished: 0,
+            has_lost_nothing: true,
         })
     );
     world.warehouses[0].set_conduct(Conduct::Works);
@@ -188,7 +193,8 @@ async fn a_stop_on_hold_with_a_wide_pull_open_spends_one_delivery_each() {
         world.stop(0).await,
         Some(Ended {
             drained: true,
-            unfinished: 0
+            unfinished: 0,
+            has_lost_nothing: true,
         })
     );
     let twice = count(
@@ -236,7 +242,8 @@ async fn a_stop_on_hold_waits_for_no_probe_of_a_disk_that_hangs() {
         world.stop(0).await,
         Some(Ended {
             drained: true,
-            unfinished: 0
+            unfinished: 0,
+            has_lost_nothing: true,
         })
     );
     assert!(
@@ -270,7 +277,8 @@ async fn a_stop_while_an_idle_daemon_tries_its_sink_repeats_nothing() {
             world.stop(0).await,
             Some(Ended {
                 drained: true,
-                unfinished: 0
+                unfinished: 0,
+                has_lost_nothing: true,
             })
         );
     }
@@ -303,7 +311,8 @@ async fn a_stop_with_a_parked_message_outlasts_a_short_silence_of_the_server() {
         ended,
         Some(Ended {
             drained: true,
-            unfinished: 1
+            unfinished: 1,
+            has_lost_nothing: true,
         })
     );
     assert!(began.elapsed() < SHUTDOWN / 2, "{:?}", began.elapsed());
@@ -342,6 +351,7 @@ async fn a_stop_begins_only_the_writes_that_fit_into_its_time() {
         let expected = Ended {
             drained: true,
             unfinished: 0,
+            has_lost_nothing: true,
         };
         assert_eq!(world.stop(0).await, Some(expected), "{seconds_per_write}");
         let written = world.warehouses[0].len() - before;

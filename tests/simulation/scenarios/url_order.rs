@@ -8,7 +8,7 @@ use jetsink_delivery::{Guarantee, Order};
 use jetsink_doubles::{Conduct, DestinationFault, RecordFault};
 use jetsink_runner::DeliverySettings;
 
-use super::{dead_letter_sequences, until};
+use super::dead_letter_sequences;
 use crate::workload::pick;
 use crate::world::{Setup, Treatment, World};
 
@@ -197,17 +197,4 @@ async fn a_stop_gives_back_the_queue_of_a_slow_url() {
     assert!(world.settle_down(300 * SECOND).await);
     assert_eq!(world.warehouses[0].len(), 200);
     assert_order(&world);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_second_daemon_does_not_wait_for_the_messages_of_the_first() {
-    let mut world = world(|setup| setup.daemons = 2);
-    world.warehouses[0].set_destination_fault(FAILING, Some(DestinationFault::Unclear));
-    traffic(&mut world, 3).await;
-    world.start(1);
-    traffic(&mut world, 9).await;
-    until(&mut world, SECOND, "both daemons write", |world| {
-        world.warehouses[0].len() == 12
-    })
-    .await;
 }

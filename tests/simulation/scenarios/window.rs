@@ -86,6 +86,7 @@ async fn a_stop_returns_the_window_of_an_endpoint_that_has_turned_slow() {
     let clean = Ended {
         drained: true,
         unfinished: 0,
+        has_lost_nothing: true,
     };
     assert_eq!(world.stop(0).await, Some(clean));
     assert!(began.elapsed() < 11 * SECOND, "{:?}", began.elapsed());

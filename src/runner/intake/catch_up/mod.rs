@@ -6,10 +6,11 @@
 //! arrivals are collected instead of written. When the server counts no unsettled message that is
 //! not in memory, they go to the sink, sorted.
 //!
-//! Where only keys keep their order, several daemons may share an unpinned durable. A
-//! daemon then catches up only at its start, and only until it sees another client.
+//! Where several daemons may work at once although keys keep their order, a daemon catches up only
+//! at its start, and only until there is a sign of another client.
 //!
-//! This file has the states and the requests. `wait.rs` decides what to pull and when to give up.
+//! This file has the requests and the collected messages. `wait.rs` decides what to pull, and when
+//! the wait ends.
 
 mod wait;
 
@@ -32,68 +33,33 @@ use crate::work::Work;
 
 /// The part of the intake that holds messages back while older ones may be missing.
 pub(crate) struct CatchUp {
-    order: Order,
-    strict: bool,
     /// The identity and the rules of the latest durable. It is `None` if that durable needs no
     /// catch-up after a gap.
     durable: Option<(Incarnation, CatchUpRules)>,
-    state: CatchUpState,
-    /// Set only during the wait at startup on a durable that other daemons may share.
-    startup: Option<ClientsAtStartup>,
+    /// `None` while nothing is known to be missing.
+    wait: Option<Box<CatchUpWait>>,
     /// The consumer sequence of the last delivery. `None`: the next delivery counts as a gap.
     last_delivery: Option<u64>,
-    /// Messages that are held back, in the order of their arrival.
+    /// Messages that are held back.
     collected: Vec<Received>,
     /// At most one request for the state of the durable.
     requests: JoinSet<Option<CatchUpPoll>>,
     context: Arc<RunnerContext>,
 }
 
-enum CatchUpState {
-    /// Nothing is known to be missing.
-    Flowing,
-    Waiting(Box<CatchUpWait>),
-    /// A wait was given up. Its cause counts as lasting until the deliveries have had no gap for a
-    /// while. Otherwise two daemons on one durable would wait for each other at every message.
-    Suspended {
-        until: Instant,
-    },
-}
-
-/// What a wait at startup knows about other clients of the durable.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum ClientsAtStartup {
-    BeforeFirstPull,
-    Alone,
-    /// Another client has pulled, so the unsettled messages may never come.
-    Shared,
-}
-
 /// The state of the durable, and the unsettled messages in memory before it was requested.
 #[derive(Debug)]
 pub(crate) struct CatchUpPoll {
-    facts: ConsumerFacts,
+    pub(crate) facts: ConsumerFacts,
+    pub(crate) requested_at: Instant,
     in_memory_before: BTreeSet<Identity>,
-}
-
-/// The state of the rest of the event loop when the server's count arrives.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct PullConditions {
-    /// Nothing but the catch-up limits the pulls.
-    pub(crate) may_pull: bool,
-    /// Unsettled messages that a backfill keeps without their payloads. They are not missing.
-    pub(crate) messages_beyond_range: usize,
 }
 
 impl CatchUp {
     pub(crate) fn new(context: &Arc<RunnerContext>) -> Self {
-        let settings = &context.settings;
         Self {
-            order: settings.order,
-            strict: settings.strict,
             durable: None,
-            state: CatchUpState::Flowing,
-            startup: None,
+            wait: None,
             last_delivery: Some(0),
             collected: Vec::new(),
             requests: JoinSet::new(),
@@ -103,28 +69,33 @@ impl CatchUp {
 
     /// Continues with a new binding. A wait goes on if the durable is the same.
     pub(super) fn bind(&mut self, durable: &Durable, crash_limit: u64, output: &mut Output) {
-        let has_key_order = self.context.settings.keeps_key_order;
+        let settings = &self.context.settings;
         // A durable with the ack policy `all` is reset after a gap, which restores the order.
-        let keeps_order = (self.strict || durable.is_pinned)
-            && (self.order != Order::Any || has_key_order)
-            && !durable.settles_together;
-        let rules = CatchUpRules::new(durable, crash_limit, self.context.unacked.capacity());
+        let has_key_order = settings.keeps_key_order && !durable.settles_together;
+        let has_order =
+            has_key_order || (settings.order != Order::Any && !durable.settles_together);
+        let keeps_order = durable.needs_standby(settings) || (durable.is_pinned && has_order);
+        output.keep_suspects_in_order(keeps_order || settings.keeps_key_order);
+        let rules = CatchUpRules::new(
+            durable,
+            crash_limit,
+            self.context.unacked.capacity(),
+            keeps_order,
+        );
         let next = keeps_order.then_some((durable.incarnation, rules));
         let incarnation = |(incarnation, _): (Incarnation, CatchUpRules)| incarnation;
         if next.map(incarnation) != self.durable.map(incarnation) {
             self.forget_durable(output);
         }
         self.durable = next;
-        output.keep_suspects_in_order(keeps_order || has_key_order);
         self.note_interruption();
         if has_key_order
             && !keeps_order
-            && !durable.settles_together
             && durable.left_behind.is_some()
+            && durable.waiting_pulls == 0
         {
             self.last_delivery = None;
-            self.startup = Some(ClientsAtStartup::BeforeFirstPull);
-            self.begin_wait(rules, Instant::now());
+            self.wait = Some(Box::new(CatchUpWait::new(rules, Instant::now())));
         }
     }
 
@@ -151,37 +122,26 @@ impl CatchUp {
             let last = self.last_delivery.replace(envelope.consumer_sequence);
             let is_gap = last != Some(envelope.consumer_sequence - 1);
             let is_redelivery = envelope.delivery_count > 1;
-            if is_gap && last.is_some() {
-                self.startup = self.startup.map(|_| ClientsAtStartup::Shared);
-            }
             if is_gap || is_redelivery {
-                self.begin_wait(rules, now);
+                self.wait
+                    .get_or_insert_with(|| Box::new(CatchUpWait::new(rules, now)));
             }
-            if let CatchUpState::Waiting(wait) = &mut self.state {
+            if let Some(wait) = &mut self.wait {
+                if is_gap && last.is_some() {
+                    wait.note_gap();
+                }
                 if is_gap {
                     // The response would not cover what this gap has lost.
                     self.requests = JoinSet::new();
-                    wait.note_gap();
                 }
                 wait.note_delivery(is_redelivery, now);
             }
         }
     }
 
-    /// Begins a wait, since older messages may be unsettled. A suspension is prolonged instead.
-    fn begin_wait(&mut self, rules: CatchUpRules, now: Instant) {
-        match &mut self.state {
-            CatchUpState::Waiting(_) => {}
-            CatchUpState::Suspended { until } if now < *until => *until = now + rules.max_wait,
-            CatchUpState::Flowing | CatchUpState::Suspended { .. } => {
-                self.state = CatchUpState::Waiting(Box::new(CatchUpWait::new(rules, now)));
-            }
-        }
-    }
-
     /// Keeps a message back during a wait. Otherwise returns it.
     pub(super) fn hold(&mut self, received: Received, now: Instant) -> Option<Received> {
-        let CatchUpState::Waiting(wait) = &mut self.state else {
+        let Some(wait) = &mut self.wait else {
             return Some(received);
         };
         wait.note_collected(received.counted_deliveries(), now);
@@ -191,14 +151,14 @@ impl CatchUp {
 
     /// Notes a failed pull or a new binding, either of which may have lost redeliveries.
     pub(super) fn note_interruption(&mut self) {
-        if let CatchUpState::Waiting(wait) = &mut self.state {
+        if let Some(wait) = &mut self.wait {
             wait.note_interruption();
         }
     }
 
     /// Makes the next delivery count as a gap. Messages that were given back are missing now,
     /// although the numbers of the deliveries do not show that.
-    pub(crate) fn note_given_back(&mut self) {
+    pub(crate) fn expect_gap(&mut self) {
         self.last_delivery = None;
         self.requests = JoinSet::new();
     }
@@ -230,6 +190,7 @@ impl CatchUp {
             let facts = bound.watch.facts().await.ok()?;
             (facts.incarnation == bound.durable.incarnation).then_some(CatchUpPoll {
                 facts,
+                requested_at: now,
                 in_memory_before,
             })
         });
@@ -241,35 +202,32 @@ impl CatchUp {
             return std::future::pending().await;
         };
         let response = response.map_err(|error| RunError::task_failed(&error))?;
-        if let (None, CatchUpState::Waiting(wait)) = (&response, &mut self.state) {
+        if let (None, Some(wait)) = (&response, &mut self.wait) {
             wait.note_failed_request(Instant::now());
         }
         Ok(response)
     }
 
     /// Ends the wait if the response allows it. Returns the unsettled messages if one of them may
-    /// crash the process, so that the caller pulls them one at a time.
+    /// crash the process, so that the caller pulls them one at a time. A backfill keeps the messages
+    /// `beyond_range` without their payloads, so they are not missing.
     pub(super) fn accept(
         &mut self,
         response: &CatchUpPoll,
-        pull_conditions: PullConditions,
+        beyond_range: usize,
         is_standing_by: bool,
         output: &mut Output,
     ) -> Option<LeftBehind> {
-        if self.is_shared_at_startup(&response.facts) {
-            warn!(
-                "another client pulls from the durable, so the messages of a key can overtake each other; run one daemon, set consumer.priority_group on a new durable, or set delivery.order = \"any\""
-            );
-            output.put_back(self.end_wait());
-            return None;
-        }
         let now = Instant::now();
-        let unsettled_count = self.unsettled_count(response, pull_conditions, is_standing_by);
-        let CatchUpState::Waiting(wait) = &mut self.state else {
+        let unsettled_count = self.unsettled_count(response, beyond_range, is_standing_by);
+        let Some(wait) = &mut self.wait else {
             return None;
         };
         let (rules, waited, redeliveries) = (wait.rules(), wait.age(now), wait.redeliveries());
         match wait.assess(unsettled_count, now) {
+            CatchUpProgress::Waiting if unsettled_count.is_memory_full => {
+                output.put_back(self.take_oldest(&response.facts));
+            }
             CatchUpProgress::Waiting => {}
             CatchUpProgress::Complete => {
                 if redeliveries > 0 {
@@ -304,17 +262,26 @@ impl CatchUp {
         None
     }
 
-    /// Returns whether the wait at startup has seen another client. Before jetsink's first pull,
-    /// any pull that waits at the server belongs to another client.
-    fn is_shared_at_startup(&mut self, facts: &ConsumerFacts) -> bool {
-        if self.startup == Some(ClientsAtStartup::BeforeFirstPull) {
-            self.startup = Some(if facts.waiting_pulls == 0 {
-                ClientsAtStartup::Alone
-            } else {
-                ClientsAtStartup::Shared
-            });
-        }
-        self.startup == Some(ClientsAtStartup::Shared)
+    /// Takes the collected messages that directly follow the ack floor. Nothing older is missing, so
+    /// they can make room.
+    fn take_oldest(&mut self, facts: &ConsumerFacts) -> Vec<Work> {
+        let sequence = |received: &Received| received.identity().sequence;
+        self.collected.sort_by_key(sequence);
+        let pairs = self
+            .collected
+            .iter()
+            .map(sequence)
+            .zip(facts.ack_floor + 1..);
+        let count = pairs.take_while(|(own, next)| own == next).count();
+        self.collected.drain(..count).map(Work::New).collect()
+    }
+
+    /// Returns whether the oldest unsettled message is among the collected ones. After an expired
+    /// lease two daemons can both have it, so it no longer counts once the wait is overdue.
+    pub(crate) fn has_oldest(&self, facts: &ConsumerFacts, now: Instant) -> bool {
+        let is_oldest = |received: &Received| received.identity().sequence <= facts.ack_floor + 1;
+        self.wait().is_some_and(|wait| !wait.is_overdue(now))
+            && self.collected.iter().any(is_oldest)
     }
 
     /// Compares the server's count with the memory. In doubt a message counts as missing, which
@@ -322,7 +289,7 @@ impl CatchUp {
     fn unsettled_count(
         &self,
         response: &CatchUpPoll,
-        pull_conditions: PullConditions,
+        beyond_range: usize,
         is_standing_by: bool,
     ) -> UnsettledCount {
         let facts = &response.facts;
@@ -338,17 +305,15 @@ impl CatchUp {
         UnsettledCount {
             missing: facts
                 .ack_pending
-                .saturating_sub(in_memory.len() + pull_conditions.messages_beyond_range),
+                .saturating_sub(in_memory.len() + beyond_range),
             were_redelivered: facts.redelivered > redelivered_in_memory.count(),
             collected: self.collected.len(),
             is_memory_full: only_collected && self.context.unacked.room_with_reserve() == 0,
-            could_arrive: pull_conditions.may_pull && !facts.paused,
             is_standing_by,
         }
     }
 
-    /// Passes on the collected messages although older messages are missing, and suspends catching
-    /// up.
+    /// Passes on the collected messages although older messages are missing.
     fn give_up(
         &mut self,
         why: CatchUpFailure,
@@ -371,23 +336,19 @@ impl CatchUp {
             output.push_suspects(messages);
         }
         output.put_back(self.end_wait());
-        self.state = CatchUpState::Suspended {
-            until: Instant::now() + rules.max_wait,
-        };
     }
 
     /// Ends a wait by giving the collected messages back, so that the next daemon can sort them.
     pub(crate) fn give_back(&mut self, output: &mut Output) {
         if self.is_waiting() {
             output.give_back(self.end_wait());
-            self.note_given_back();
+            self.expect_gap();
         }
     }
 
     /// Ends the wait, and returns the collected messages in the order of the stream.
     fn end_wait(&mut self) -> Vec<Work> {
-        self.state = CatchUpState::Flowing;
-        self.startup = None;
+        self.wait = None;
         self.requests = JoinSet::new();
         let mut messages = std::mem::take(&mut self.collected);
         messages.sort_by_key(|received| received.identity().sequence);
@@ -398,10 +359,10 @@ impl CatchUp {
     /// a new one.
     pub(super) fn restart(&mut self, output: &mut Output) {
         output.put_back(self.end_wait());
-        self.note_given_back();
+        self.expect_gap();
     }
 
-    pub(super) const fn collected(&self) -> usize {
+    pub(crate) const fn collected(&self) -> usize {
         self.collected.len()
     }
 
@@ -430,9 +391,6 @@ impl CatchUp {
     }
 
     fn wait(&self) -> Option<&CatchUpWait> {
-        match &self.state {
-            CatchUpState::Waiting(wait) => Some(wait),
-            CatchUpState::Flowing | CatchUpState::Suspended { .. } => None,
-        }
+        self.wait.as_deref()
     }
 }

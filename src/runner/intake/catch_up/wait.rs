@@ -1,6 +1,6 @@
 //! To keep the order, jetsink collects new messages in memory while older, unsettled messages are
 //! *missing*: they went to another process, or were lost in transit. This file decides what to pull
-//! during such a wait, and when to give up. Pure: the caller passes the time.
+//! during such a wait, and when it ends. Pure: the caller passes the time.
 //!
 //! A pull cannot ask for redeliveries only. The server sends those that are due first, and then new
 //! messages, which take the memory that the missing ones need. So the pulls grow while
@@ -14,14 +14,12 @@ use tokio::time::Instant;
 use crate::binding::Durable;
 use crate::delivery_count::can_spare_a_delivery;
 
-/// The longest step of a durable's `backoff` that jetsink waits for. Steps can be hours.
+/// The longest step of a durable's `backoff` that jetsink expects. Steps can be hours.
 const MAX_BACKOFF: Duration = Duration::from_secs(300);
-/// After the ack wait, pulls must bring no missing message for this long before jetsink gives up.
-const NO_ARRIVAL_TIMEOUT: Duration = Duration::from_secs(3);
+/// The time that the server needs for its redeliveries after the ack wait.
+const REDELIVERY_TIME: Duration = Duration::from_secs(3);
 /// How many new messages jetsink takes in one ack wait, to see whether redeliveries are due.
 const PROBES_PER_ACK_WAIT: u32 = 8;
-/// How often interruptions can start the ack wait again.
-const MAX_RESTARTS: u32 = 8;
 /// A leader change takes the pin away too. Usually the next pull gets it back within this time.
 const PIN_GRACE_PERIOD: Duration = Duration::from_secs(1);
 /// Readiness does not mention a shorter wait.
@@ -42,12 +40,18 @@ pub(super) struct CatchUpRules {
     crash_limit: u64,
     /// The durable allows no more unsettled messages than fit in memory.
     all_fit: bool,
-    is_pinned: bool,
+    /// No other daemon keeps working, so the missing messages will come.
+    is_sole_worker: bool,
 }
 
 impl CatchUpRules {
     /// `capacity`: how many messages fit in memory, with the parked ones.
-    pub(super) fn new(durable: &Durable, crash_limit: u64, capacity: usize) -> Self {
+    pub(super) fn new(
+        durable: &Durable,
+        crash_limit: u64,
+        capacity: usize,
+        is_sole_worker: bool,
+    ) -> Self {
         Self {
             max_wait: durable
                 .longest_ack_wait
@@ -58,7 +62,7 @@ impl CatchUpRules {
             all_fit: durable
                 .max_ack_pending
                 .is_some_and(|limit| limit <= capacity),
-            is_pinned: durable.is_pinned,
+            is_sole_worker,
         }
     }
 
@@ -70,7 +74,6 @@ impl CatchUpRules {
 
 /// The server's count of unsettled messages, compared with the memory.
 #[derive(Clone, Copy, Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "independent observations")]
 pub(super) struct UnsettledCount {
     /// Unsettled messages that are not in memory.
     pub(super) missing: usize,
@@ -80,8 +83,6 @@ pub(super) struct UnsettledCount {
     pub(super) collected: usize,
     /// No message fits, and none will leave the memory.
     pub(super) is_memory_full: bool,
-    /// jetsink may pull, and the durable is not paused.
-    pub(super) could_arrive: bool,
     /// The durable is pinned, but not to this daemon.
     pub(super) is_standing_by: bool,
 }
@@ -101,16 +102,9 @@ pub(super) enum CatchUpProgress {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum CatchUpFailure {
     #[error(
-        "unsettled messages did not come back within the ack wait. Another client of the durable \
-         has them, or a step of its backoff is longer than 5 minutes. Run one daemon, or set \
-         consumer.priority_group on a new durable"
+        "another client seems to have the unsettled messages. Run one daemon, or set delivery.strict"
     )]
-    TimedOut,
-    #[error(
-        "the unsettled messages do not fit in memory. Raise delivery.max_in_flight_batches, or \
-         lower max_ack_pending of the durable"
-    )]
-    MemoryFull,
+    SharedDurable,
     #[error(
         "a message is close to delivery.crash_limit or to max_deliver of the durable, so jetsink \
          takes one message at a time to find out whether one of them crashes it"
@@ -127,7 +121,8 @@ pub(super) struct CatchUpWait {
     due: Instant,
     /// Redeliveries may have been lost since the last count, so their ack wait begins again.
     is_interrupted: bool,
-    restarts: u32,
+    /// A delivery has gone elsewhere during the wait.
+    has_gap: bool,
     /// The number of missing messages at the last count, less the redeliveries since.
     missing: usize,
     pull_size: PullSize,
@@ -137,8 +132,8 @@ pub(super) struct CatchUpWait {
     redelivery_streak: usize,
     next_pull: Instant,
     next_request: Instant,
-    /// Since when a missing message could have come, and none has.
-    no_arrival_since: Instant,
+    /// When a missing message last came.
+    last_arrival: Instant,
     standing_by_since: Option<Instant>,
     detail: Option<Arc<str>>,
 }
@@ -161,23 +156,23 @@ impl CatchUpWait {
             began: now,
             due: now + rules.max_wait,
             is_interrupted: false,
-            restarts: 0,
+            has_gap: false,
             missing: 0,
             pull_size: PullSize::One,
             redeliveries: 0,
             redelivery_streak: 0,
             next_pull: now,
             next_request: now,
-            no_arrival_since: now,
+            last_arrival: now,
             standing_by_since: None,
             detail: None,
         }
     }
 
-    /// Notes that further deliveries were lost, which prolongs the wait on a pinned durable. On a
-    /// shared durable the gaps never end, so they are ignored.
+    /// Notes that further deliveries have gone elsewhere, so that their ack wait begins only now.
     pub(super) const fn note_gap(&mut self) {
-        self.is_interrupted |= self.rules.is_pinned;
+        self.is_interrupted = true;
+        self.has_gap = true;
     }
 
     pub(super) const fn note_interruption(&mut self) {
@@ -210,7 +205,7 @@ impl CatchUpWait {
             return;
         }
         self.redeliveries += 1;
-        self.no_arrival_since = now;
+        self.last_arrival = now;
         self.missing = self.missing.saturating_sub(1);
         if !self.rules.may_collect(deliveries) {
             self.pull_size = PullSize::None;
@@ -258,10 +253,8 @@ impl CatchUpWait {
             .is_some_and(|since| now >= since + PIN_GRACE_PERIOD)
         {
             CatchUpProgress::PinLost
-        } else if now >= self.due && unsettled_count.is_memory_full {
-            CatchUpProgress::GivenUp(CatchUpFailure::MemoryFull)
-        } else if now >= self.due.max(self.no_arrival_since) + NO_ARRIVAL_TIMEOUT {
-            CatchUpProgress::GivenUp(CatchUpFailure::TimedOut)
+        } else if !self.rules.is_sole_worker && (self.has_gap || self.is_overdue(now)) {
+            CatchUpProgress::GivenUp(CatchUpFailure::SharedDurable)
         } else {
             CatchUpProgress::Waiting
         }
@@ -279,13 +272,8 @@ impl CatchUpWait {
                 PullSize::Many
             };
         }
-        let was_interrupted = std::mem::take(&mut self.is_interrupted);
-        if was_interrupted && self.restarts < MAX_RESTARTS {
-            self.restarts += 1;
+        if std::mem::take(&mut self.is_interrupted) {
             self.due = now + self.rules.max_wait;
-        }
-        if !unsettled_count.could_arrive {
-            self.no_arrival_since = now;
         }
         if unsettled_count.is_standing_by {
             self.standing_by_since.get_or_insert(now);
@@ -294,14 +282,31 @@ impl CatchUpWait {
         let age = self.age(now);
         self.next_request = now + (age / 2).clamp(MIN_INTERVAL, MAX_INTERVAL);
         if age >= NOTICE_AFTER {
-            let text = format!(
-                "to keep the order, jetsink first waits for unsettled messages that went to another \
-                 process or were lost on the way: {} missing, due within {} s (the ack wait)",
-                unsettled_count.missing,
-                self.due.duration_since(now).as_secs() + 1
-            );
-            self.detail = Some(text.into());
+            self.detail = Some(self.describe(unsettled_count, now).into());
         }
+    }
+
+    fn describe(&self, unsettled_count: UnsettledCount, now: Instant) -> String {
+        let outlook = if unsettled_count.is_memory_full {
+            "and they do not fit in memory: raise delivery.max_in_flight_batches, and reload"
+                .to_owned()
+        } else if self.is_overdue(now) {
+            "and overdue: stop any other client of the durable, or wait for the durable's backoff"
+                .to_owned()
+        } else {
+            let seconds = self.due.duration_since(now).as_secs() + 1;
+            format!("due within {seconds} s (the ack wait)")
+        };
+        format!(
+            "to keep the order, jetsink first waits for unsettled messages that went to another \
+             process or were lost on the way: {} missing, {outlook}",
+            unsettled_count.missing
+        )
+    }
+
+    /// Returns whether the missing messages would have come by now, unless somebody works on them.
+    pub(super) fn is_overdue(&self, now: Instant) -> bool {
+        now >= self.due.max(self.last_arrival) + REDELIVERY_TIME
     }
 
     /// Returns the time at which a pull or a request can become due.

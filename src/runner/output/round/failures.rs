@@ -76,7 +76,6 @@ impl Round<'_> {
     }
 
     fn apply_assessment(&mut self, mut assessment: FailureAssessment) {
-        self.note_failures_of_keys(&assessment.waiting);
         self.committed.append(&mut assessment.already_stored);
         self.given_back
             .extend(assessment.given_back.into_iter().map(Work::from));

@@ -10,7 +10,6 @@ use jetsink_disposition::Fault;
 use super::{Round, RoundPurpose};
 use crate::output::admit::Admission;
 use crate::queues::{FirstTry, KeyOrder, OrderingRule};
-use crate::work::PendingRetry;
 
 impl Round<'_> {
     /// Returns whether the keys decide which records the round may write. Otherwise the sink can
@@ -60,11 +59,7 @@ impl Round<'_> {
     /// Acknowledges stored records that have claimed their keys, so that the next write can have
     /// newer records of those keys. Concurrent requests leave that to the end of their round.
     pub(super) async fn end_claims_of_stored(&mut self) {
-        if let Some(key_order) = self.key_order
-            && !self.claim_guards.is_empty()
-            && !self.claims_before_sending()
-        {
-            key_order.note_stored(&self.committed);
+        if !self.claim_guards.is_empty() && !self.claims_before_sending() {
             self.acknowledge().await;
             self.claim_guards.clear();
         }
@@ -84,18 +79,6 @@ impl Round<'_> {
             key_order.claim(record);
         } else {
             record.release_key();
-        }
-    }
-
-    /// Reports the records whose own try in the latest write has failed.
-    pub(super) fn note_failures_of_keys(&self, waiting: &[PendingRetry]) {
-        let Some(key_order) = self.key_order else {
-            return;
-        };
-        let has_just_failed =
-            |retry: &&PendingRetry| retry.history.has_failed_since(self.write_began);
-        for retry in waiting.iter().filter(has_just_failed) {
-            key_order.note_failure(retry);
         }
     }
 

@@ -33,10 +33,8 @@ use super::schema::{Schema, version_query};
 use super::session::{SET_UP, set_lock_timeout};
 use super::{MAX_NAME_COLLISIONS, PostgresSettings};
 
-/// A stricter isolation would hide the entries that the previous holder of the lock has added. The
-/// timeout frees the ledger if this process freezes.
-const BEGIN: &str =
-    "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL idle_in_transaction_session_timeout = '60s'";
+/// A stricter isolation would hide the entries that the previous holder of the lock has added.
+const BEGIN: &str = "BEGIN ISOLATION LEVEL READ COMMITTED";
 
 pub(super) struct PostgresLedger {
     client: Client,
@@ -209,7 +207,7 @@ impl LedgerConnection for PostgresLedger {
 
     async fn begin(&mut self) -> Result<(), Fault> {
         let sql = format!(
-            "{BEGIN}; {}; SAVEPOINT jetsink_begin",
+            "{BEGIN}; {SET_UP}; {}; SAVEPOINT jetsink_begin",
             set_lock_timeout(true)
         );
         self.query(&sql).await.map(drop)

@@ -47,9 +47,11 @@ use super::types::max_length;
 const MIN_MESSAGES_TO_SEARCH: usize = 8;
 
 /// The settings of each transaction. If jetsink or its machine dies, the server must notice, since
-/// the transaction locks its rows for all others. A COMMIT must wait for the disk, also if the
-/// database says otherwise.
-pub(super) const SET_UP: &str = "SET LOCAL tcp_keepalives_idle = 15; \
+/// the transaction locks its rows for all others. A pooler, or the kernel of a frozen process,
+/// responds to keepalives, so an idle transaction has a timeout too. A COMMIT must wait for the disk,
+/// also if the database says otherwise.
+pub(super) const SET_UP: &str = "SET LOCAL idle_in_transaction_session_timeout = '60s'; \
+    SET LOCAL tcp_keepalives_idle = 15; \
     SET LOCAL tcp_keepalives_interval = 5; SET LOCAL tcp_keepalives_count = 3; \
     SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'";
 

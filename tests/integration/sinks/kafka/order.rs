@@ -116,11 +116,13 @@ pub(super) async fn keys_end_in_the_last_state(kafka: &Kafka) {
          user = '{MIRROR}'\npassword_file = {file:?}\nsasl_mechanism = 'SCRAM-SHA-256'",
         kafka.proxy.port()
     );
-    let rig = mirrors::rig().await;
-    let mut settings = with_sink(rig.settings_with_usual_limits(), &lines);
+    let scenario = mirrors::Scenario::start(5).await;
+    let mut settings = with_sink(scenario.rig.settings_with_usual_limits(), &lines);
     settings.set("delivery.write_timeout", "5s");
     kafka.proxy.open();
-    mirrors::ends_in_the_last_state(&rig, settings, &Compacted(kafka), 5).await;
+    scenario
+        .ends_in_the_last_state(settings, &Compacted(kafka))
+        .await;
     kafka.proxy.open();
 }
 

@@ -48,10 +48,7 @@ async fn own_statements_end_in_the_last_state() {
     for statement in SCHEMA {
         database.sql(statement).await;
     }
-    let rig = mirrors::rig().await;
-    let settings = database.pipeline(&rig, SINK);
-    Box::pin(mirrors::ends_in_the_last_state(
-        &rig, settings, &database, 4,
-    ))
-    .await;
+    let scenario = mirrors::Scenario::start(4).await;
+    let settings = database.pipeline(&scenario.rig, SINK);
+    Box::pin(scenario.ends_in_the_last_state(settings, &database)).await;
 }

@@ -41,15 +41,12 @@ async fn retained_topics_end_in_the_last_state() {
         _ => Reply::Ack(0),
     })
     .await;
-    let rig = mirrors::rig().await;
-    let mut settings = rig.settings_with_usual_limits();
+    let scenario = mirrors::Scenario::start(3).await;
+    let mut settings = scenario.rig.settings_with_usual_limits();
     settings.merge(&Settings::parse(&format!(
         "sink.type = 'mqtt'\nsink.mqtt = {{ url = 'mqtt://127.0.0.1:{}', retain = true }}",
         broker.port()
     )));
     let retained = Retained { broker, failures };
-    Box::pin(mirrors::ends_in_the_last_state(
-        &rig, settings, &retained, 3,
-    ))
-    .await;
+    Box::pin(scenario.ends_in_the_last_state(settings, &retained)).await;
 }
