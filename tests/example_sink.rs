@@ -12,8 +12,8 @@ use jetsink_message::envelope::SourceNames;
 use jetsink_message::record::{PayloadMode, Record, RecordContent, RecordEncoder};
 use jetsink_sinks_contract::deletes::DeleteHandling;
 use jetsink_sinks_contract::{
-    DeliveryNeeds, DestinationKind, FactsContext, LateWrite, OpenError, Sharing, SinkAddress,
-    SinkFacts, SinkSettings,
+    DeliveryNeeds, DestinationKind, FactsContext, KeyOrder, LateWrite, OpenError, Sharing,
+    SinkAddress, SinkFacts, SinkSettings,
 };
 use jetsink_sinks_kit::driver::{self, Call, Grouping, Writer};
 use schemars::JsonSchema;
@@ -50,7 +50,7 @@ impl SinkSettings for AppendSettings {
             has_lasting_effects: true,
             key: None,
             ledger: None,
-            keeps_key_order: false,
+            key_order: KeyOrder::Ignored,
             late_write: LateWrite::Harmless,
             deletes: DeleteHandling::STORED,
             decisive_settings: Vec::new(),

@@ -70,12 +70,17 @@ impl Incident {
 
     /// Whether the sink has stored nothing since the incident began or continued.
     pub const fn is_open(&self) -> bool {
-        self.in_a_row > MAX_IN_A_ROW || (self.is_presumed && self.in_a_row > 0)
+        self.is_confirmed() || self.is_unconfirmed()
+    }
+
+    /// Whether this process has seen too many failures in a row.
+    pub const fn is_confirmed(&self) -> bool {
+        self.in_a_row > MAX_IN_A_ROW
     }
 
     /// Whether the incident is open only because it was presumed.
     pub const fn is_unconfirmed(&self) -> bool {
-        self.is_open() && self.in_a_row <= MAX_IN_A_ROW
+        self.is_presumed && self.in_a_row > 0 && !self.is_confirmed()
     }
 
     /// When the shared wait began, unless a whole `limit` has passed without a failure.

@@ -8,7 +8,7 @@
 //! | I4 | The messages in memory stay within their limit. |
 //! | I5 | Each delivery is settled at most once. Sending the same settlement again does not count. |
 //! | I6 | A bad message never harms a good one. |
-//! | I7 | The daemon works, says that it is not ready, or has ended. |
+//! | I7 | The daemon works, says that it is not ready or stands by, or has ended. |
 //! | I8 | A message leaves the memory only when it is stored or skipped, has its dead letter, was given back while the stream still has it, or is counted as lost. |
 //! | I9 | No good message gets a dead letter, whether the sink fails at random, throttles, or reports an outage as it reports a bad message. |
 //! | I10 | With a sink that works, every good message is stored within a bound, if good messages keep coming and the waiting ones fit the window. |
@@ -16,7 +16,7 @@
 //! | I12 | With `give_up_after`, the messages for healthy destinations are stored within a bound and get no dead letter, while other destinations refuse, hang, throttle or are down, also across restarts that leave room for witnesses. |
 //! | I13 | With a sink that has keys and one daemon, the messages of each key are first stored in order, however the sink fails. Each key ends in its last state, also with several daemons, lost connections and a killed server. |
 //! | I14 | Refused messages delay good ones by at most `give_up_after`, and are sent only a few times. An outage that ends before that costs only 16 dead letters, also across restarts. |
-//! | I15 | Where URLs or keys keep their order, with or without `strict`, a message is stored only when each older message of its key is stored or has its dead letter, unless that message was missing in a catch-up that the daemon gave up. |
+//! | I15 | Where URLs or keys keep their order, with or without `strict`, a message is stored only when each older message of its key is stored or has its dead letter, unless that message was missing in a catch-up that the daemon gave up, or was refused just after a restart. |
 //!
 //! I9 and I10 have seeds of their own (`blame.rs`), without crashes. So do I12 (`destinations.rs`),
 //! with the real driver and pacer, I13 (`keys.rs`, `last_state.rs`), I14 (`bursts.rs`, `repairs.rs`)
@@ -133,6 +133,9 @@ pub(crate) struct Overtakings {
 /// I15: a message is stored only when each older message with the same `key` is stored or has its
 /// dead letter. One daemon runs at a time. A daemon in `gave_up` has abandoned a catch-up, so it may
 /// overtake an earlier daemon's message that it did not get before the newer one.
+///
+/// The first message that a daemon stores can be its test of whether the sink refuses everything. It
+/// may pass messages that this daemon has tried, and is then acknowledged only after their letters.
 pub(crate) fn keys_wait_for_letters<Key: Eq + Hash>(
     entries: &[Entry],
     key: impl Fn(Identity) -> Key,
@@ -142,10 +145,32 @@ pub(crate) fn keys_wait_for_letters<Key: Eq + Hash>(
     let mut first_receivers = HashMap::new();
     let mut arrivals = HashMap::new();
     let mut running = 0;
+    // The sequences that the daemon has tried, until it stores a message.
+    let mut tried = None;
+    let mut tests = HashSet::new();
     let mut found = Overtakings::default();
     for (position, entry) in entries.iter().enumerate() {
         match entry.step {
-            Step::Started { daemon, .. } => running = daemon,
+            Step::Started { daemon, .. } => (running, tried) = (daemon, Some(HashSet::new())),
+            Step::Wrote {
+                ref sequences,
+                committed: 0,
+            } => {
+                tried
+                    .iter_mut()
+                    .for_each(|tried| tried.extend(sequences.iter().copied()));
+            }
+            Step::Settled {
+                identity,
+                kind: SettlementKind::Ack,
+                ..
+            } if tests.remove(&identity) => {
+                for older in open.entry(key(identity)).or_default().range(..identity) {
+                    let detail =
+                        format!("{identity} was acknowledged before the letter of {older}");
+                    found.violations.push(about("I15", *older, detail));
+                }
+            }
             Step::Stored { identity } => {
                 open.entry(key(identity)).or_default().insert(identity);
             }
@@ -162,6 +187,7 @@ pub(crate) fn keys_wait_for_letters<Key: Eq + Hash>(
                 let open = open.entry(key(identity)).or_default();
                 open.remove(&identity);
                 let arrival = |message| arrivals.get(&(running, message)).unwrap_or(&usize::MAX);
+                let tried = tried.take().unwrap_or_default();
                 for older in open.range(..identity) {
                     let was_missing = first_receivers
                         .get(older)
@@ -169,6 +195,8 @@ pub(crate) fn keys_wait_for_letters<Key: Eq + Hash>(
                         && arrival(*older) > arrival(identity);
                     if was_missing && gave_up.contains(&running) {
                         found.exempt += 1;
+                    } else if running > 0 && tried.contains(&older.sequence) {
+                        tests.insert(identity);
                     } else {
                         let detail = format!("{identity} has overtaken {older}");
                         found.violations.push(about("I15", *older, detail));

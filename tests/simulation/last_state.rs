@@ -1,7 +1,7 @@
 //! One simulated run from one seed, in which the last write of each key wins, while connections
 //! break, the server is killed, and up to three daemons come and go. The subject of a message is its key.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
 use jetsink_base::backoff::Rng;
@@ -9,6 +9,7 @@ use jetsink_delivery::{Guarantee, Order};
 use jetsink_doubles::Conduct;
 use jetsink_runner::DeliverySettings;
 
+use crate::invariants::Expectations;
 use crate::model_stream::{DurableConfig, Network};
 use crate::workload::{Failure, pick, size};
 use crate::world::{Setup, World};
@@ -102,14 +103,23 @@ pub(crate) async fn run(seed: u64) -> Result<u64, Failure> {
     let is_settled = world.settle_down(600 * SECOND).await;
     let records = world.warehouses[0].records().into_iter();
     let state = BTreeMap::from_iter(records.map(|record| (record.subject, record.identity)));
-    if is_settled && state == expected && world.server.dead_letters().is_empty() {
+    let violations = world.check(&Expectations {
+        // A simulated daemon does not report that it is disconnected.
+        time_limit: 600 * SECOND,
+        ..world.expectations(HashSet::new())
+    });
+    if is_settled
+        && violations.is_empty()
+        && state == expected
+        && world.server.dead_letters().is_empty()
+    {
         return Ok(world.journal().read(<[_]>::len) as u64);
     }
     expected.retain(|key, newest| state.get(key) != Some(newest));
     let entries = world.journal().entries();
     let journal = Vec::from_iter(entries.iter().map(ToString::to_string)).join("\n");
     let text = format!(
-        "seed {seed}, {:?}\n{journal}\nsettled: {is_settled}; not the last write: {expected:?}",
+        "seed {seed}, {:?}\n{journal}\nsettled: {is_settled}; not the last write: {expected:?}; {violations:?}",
         world.setup
     );
     Err(Failure { seed, text })

@@ -454,11 +454,11 @@ impl Runner {
     }
 
     fn continue_catch_up(&mut self, response: &CatchUpPoll) {
+        self.look_for_other_clients(response.facts, response.requested_at);
         let backfill = self.backfill.as_deref();
         let beyond_range = backfill.map_or(0, Backfill::messages_beyond_range);
         self.intake
             .continue_catch_up(response, beyond_range, &mut self.output);
-        self.look_for_other_clients(response.facts, response.requested_at);
     }
 }
 

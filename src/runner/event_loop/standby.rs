@@ -96,6 +96,11 @@ impl Runner {
                 self.output.inherit(facts.ack_pending);
             }
         }
+        if standby.is_standing_by() || standby.is_awaited() {
+            self.intake
+                .catch_up_mut()
+                .drop_settled(&facts, &mut self.output);
+        }
         if standby.is_standing_by() {
             // A delivery that comes now must wait for the older ones, or go back.
             self.intake.catch_up_mut().expect_gap();

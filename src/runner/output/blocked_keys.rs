@@ -27,23 +27,28 @@ impl Output {
 
     /// Takes the followers of one record of this batch whose bypass is due. One bypass in a round
     /// is enough, since each can be slow. The blocked keys take turns.
-    pub(super) fn take_bypass(&mut self, batch: &mut [Work]) -> Option<Bypass> {
+    pub(super) fn take_bypass(&mut self, batch: &mut Vec<Work>) -> Option<Bypass> {
         let settings = &self.context.settings;
-        // In a larger batch of a strict lane, the newer messages are sent anyway.
-        let is_lane_blocked = settings.strict && batch.len() == 1;
+        let strict = settings.strict;
         let is_key_blocked = settings.orders_only_keys() && !self.queues.followers.is_empty();
-        if self.phase != OutputPhase::Running || !(is_lane_blocked || is_key_blocked) {
+        if self.phase != OutputPhase::Running || !(strict || is_key_blocked) {
             return None;
         }
+        // Only its first record blocks a strict lane.
+        let candidates = batch.iter().take(if strict { 1 } else { usize::MAX });
         let (rules, now) = (self.rounds.attribution.rules(), Instant::now());
-        let with_verdict = |work| {
-            let retry = Work::as_retry_mut(work)?;
-            let case = self.case_of_bypass(&retry.history, &rules, now)?;
-            Some((retry, case, rules.judge(case, Pressure::None, now)?))
-        };
-        let mut due = Vec::from_iter(batch.iter_mut().filter_map(with_verdict));
-        due.sort_by_key(|(retry, ..)| retry.history.next_bypass);
-        due.into_iter().find_map(|(blocker, case, verdict)| {
+        let mut due = Vec::from_iter(candidates.enumerate().filter_map(|(index, work)| {
+            let history = &work.as_retry()?.history;
+            let case = self.case_of_bypass(history, &rules, now)?;
+            let verdict = rules.judge(case, Pressure::None, now)?;
+            Some((history.next_bypass, index, case, verdict))
+        }));
+        due.sort_by_key(|(next_bypass, ..)| *next_bypass);
+        if strict && !due.is_empty() {
+            self.queues.lanes.put_first(batch.split_off(1), now);
+        }
+        due.into_iter().find_map(|(_, index, case, verdict)| {
+            let blocker = batch.get_mut(index)?.as_retry_mut()?;
             let followers = self.queues.take_behind(&blocker.record, MAX_IN_A_ROW);
             (!followers.is_empty()).then(|| {
                 // No other record may delay the bypass after the blocker's failure.

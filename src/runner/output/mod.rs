@@ -680,7 +680,7 @@ impl Output {
         count
     }
 
-    fn start_giving_back(&mut self, work: Vec<Work>, redelivery: Redelivery) {
+    pub(super) fn start_giving_back(&mut self, work: Vec<Work>, redelivery: Redelivery) {
         if work.is_empty() {
             return;
         }

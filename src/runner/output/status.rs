@@ -239,7 +239,7 @@ impl Output {
             return Some(PAST_LIMIT_TEXT.into());
         }
         let refusals = self.rounds.attribution.incidents.lock().refusals;
-        let waits = self.waits_after_refusals() && !refusals.is_unconfirmed();
+        let waits = self.waits_after_refusals() && refusals.is_confirmed();
         let is_reported = waits && self.is_last_error_clear() && self.may_fail_again();
         is_reported.then(|| self.scheduler.last_error())?
     }

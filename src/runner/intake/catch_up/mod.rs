@@ -29,6 +29,7 @@ use crate::binding::Durable;
 use crate::context::RunnerContext;
 use crate::outcome::RunError;
 use crate::output::Output;
+use crate::settlement::Redelivery;
 use crate::work::Work;
 
 /// The part of the intake that holds messages back while older ones may be missing.
@@ -274,6 +275,14 @@ impl CatchUp {
             .zip(facts.ack_floor + 1..);
         let count = pairs.take_while(|(own, next)| own == next).count();
         self.collected.drain(..count).map(Work::New).collect()
+    }
+
+    /// Drops the collected messages that another client has settled. A new leader can have given
+    /// them to both.
+    pub(crate) fn drop_settled(&mut self, facts: &ConsumerFacts, output: &mut Output) {
+        let is_settled = |received: &mut Received| received.identity().sequence <= facts.ack_floor;
+        let settled = self.collected.extract_if(.., is_settled);
+        output.start_giving_back(settled.map(Work::New).collect(), Redelivery::Silently);
     }
 
     /// Returns whether the oldest unsettled message is among the collected ones. After an expired

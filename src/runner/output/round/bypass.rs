@@ -76,6 +76,8 @@ impl Round<'_> {
         let now = Instant::now();
         blocker.history.next_bypass = Some(now + (now - self.write_began) * PAUSE_FACTOR);
         if was_refused {
+            // In a strict lane, only the newer messages of its batch can end the wait.
+            blocker.history.max_batch_size = usize::MAX;
             let attribution = &self.executor.attribution;
             let limit = attribution.rules().limit(Ground::RefusedRun);
             for _ in &failed {

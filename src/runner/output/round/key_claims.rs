@@ -89,7 +89,7 @@ impl Round<'_> {
         // nearly everything works. The pipeline would otherwise wait forever.
         // The refused message then needs its dead letter at once, so earlier letters must be confirmed.
         let needs_witness = self.executor.strict
-            && self.incidents_before.refusals.is_open()
+            && self.incidents_before.refusals.is_confirmed()
             && self.executor.context.unacked.usage().parked.messages == 0;
         self.key_order.is_some_and(KeyOrder::survives_failures) && !needs_witness
     }
