@@ -9,7 +9,6 @@ use axum::extract::{Path, RawQuery, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use axum::routing::get;
-use jetsink_diagnostics::NotReady;
 use jetsink_telemetry::{Health, Metrics, Role};
 use parking_lot::Mutex;
 use tokio::sync::watch;

@@ -8,7 +8,6 @@ use std::time::Duration;
 use jetsink_config::Settings;
 use jetsink_delivery::Order;
 use jetsink_diagnostics::{Code, Finding, Level};
-use jetsink_jetstream::api::ConsumerInfo;
 use jetsink_jetstream::preflight::{
     DestinationHistory, Facts, FetchResult, LeftOut, LetterPlan, Plan, assess_skips, inspect,
     judge_left_out,

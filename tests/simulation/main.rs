@@ -214,6 +214,22 @@ mod seeds {
         run_all(&seeds, |seed| runtime().block_on(repairs::run(seed)));
     }
 
+    /// Newer messages filled the memory of a catch-up, so that the oldest one had no room.
+    #[test]
+    fn a_seed_with_held_keys_that_failed_once_passes() {
+        run_all(&[415], |seed| {
+            Ok(runtime().block_on(held_keys::run(seed))?.digest)
+        });
+    }
+
+    /// A new leader gave a message to two daemons.
+    #[test]
+    fn seeds_with_several_daemons_that_failed_once_pass() {
+        run_all(&[552, 1153], |seed| {
+            runtime().block_on(last_state::run(seed))
+        });
+    }
+
     /// In 95 the witnesses used up their room. The others have long pauses, and restarts.
     #[test]
     fn seeds_with_destinations_that_failed_once_pass() {

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jetsink_delivery::{Budget, Confirm};
 use jetsink_diagnostics::NotReady;
 use jetsink_doubles::Step;
 use jetsink_runner::DeliverySettings;
@@ -184,16 +185,42 @@ async fn the_wait_ends_when_the_stream_removes_the_missing_messages() {
 async fn more_missing_messages_than_fit_in_memory_keep_the_order() {
     let mut world = after_a_crash(setup()).await;
     world.setup.delivery.batch_size = 10;
-    world.pass(3 * ACK_WAIT).await;
-    if world.backlog() != Some(0) {
-        let reasons = world.daemons[0].as_ref().unwrap().health.reasons();
-        assert!(format!("{reasons:?}").contains("raise delivery.max_in_flight_batches"));
-    }
-    world.stop(0).await;
-    world.setup.delivery.max_in_flight_batches = 30;
-    world.start(0);
     settle(&mut world).await;
     assert_in_order(&world, 1_000);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_message_that_another_client_keeps_is_awaited_until_the_memory_is_full_and_beyond() {
+    let mut world = World::new(setup());
+    world.setup.delivery.batch_size = 5;
+    let messages = publish(&world, 100);
+    let client = world.server.connect(Duration::from_secs(1));
+    let one = Budget {
+        messages: 1,
+        bytes: usize::MAX,
+    };
+    let kept = client.source().pull(one).await.unwrap().remove(0);
+    assert_eq!(kept.identity(), messages[0]);
+    world.start(0);
+    let mut details = String::new();
+    for _ in 0..300 {
+        client
+            .acker()
+            .extend(vec![kept.lease()], Confirm::Nothing)
+            .await;
+        world.pass(ACK_WAIT / 5).await;
+        details += &format!("{:?}", world.daemons[0].as_ref().unwrap().health.reasons());
+    }
+    assert!(
+        details.contains("overdue") && details.contains("raise delivery.max_in_flight_batches")
+    );
+    assert_eq!(stored_sequences(&world), [0; 0]);
+    // The client ends, and the operator follows the advice.
+    world.stop(0).await;
+    world.setup.delivery.max_in_flight_batches = 100;
+    world.start(0);
+    settle(&mut world).await;
+    assert_in_order(&world, 100);
 }
 
 #[tokio::test(start_paused = true)]

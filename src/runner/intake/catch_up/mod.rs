@@ -227,7 +227,7 @@ impl CatchUp {
         let (rules, waited, redeliveries) = (wait.rules(), wait.age(now), wait.redeliveries());
         match wait.assess(unsettled_count, now) {
             CatchUpProgress::Waiting if unsettled_count.is_memory_full => {
-                output.put_back(self.take_oldest(&response.facts));
+                self.make_room(&response.facts, unsettled_count.missing, output, now);
             }
             CatchUpProgress::Waiting => {}
             CatchUpProgress::Complete => {
@@ -263,9 +263,15 @@ impl CatchUp {
         None
     }
 
-    /// Takes the collected messages that directly follow the ack floor. Nothing older is missing, so
-    /// they can make room.
-    fn take_oldest(&mut self, facts: &ConsumerFacts) -> Vec<Work> {
+    /// Frees memory for the `missing` messages. The collected ones that directly follow the ack floor
+    /// can be written. Failing that, the newest go back to the server, once in an ack wait.
+    fn make_room(
+        &mut self,
+        facts: &ConsumerFacts,
+        missing: usize,
+        output: &mut Output,
+        now: Instant,
+    ) {
         let sequence = |received: &Received| received.identity().sequence;
         self.collected.sort_by_key(sequence);
         let pairs = self
@@ -273,8 +279,27 @@ impl CatchUp {
             .iter()
             .map(sequence)
             .zip(facts.ack_floor + 1..);
-        let count = pairs.take_while(|(own, next)| own == next).count();
-        self.collected.drain(..count).map(Work::New).collect()
+        let oldest = pairs.take_while(|(own, next)| own == next).count();
+        if oldest > 0 {
+            return output.put_back(self.collected.drain(..oldest).map(Work::New).collect());
+        }
+        let Some(wait) = self.wait.as_mut().filter(|wait| wait.is_overdue(now)) else {
+            return;
+        };
+        let kept = self
+            .collected
+            .len()
+            .saturating_sub(missing)
+            .max(self.collected.len() / 2);
+        let can_go =
+            |received: &mut Received| wait.rules().may_collect(received.counted_deliveries() + 1);
+        let newest = self
+            .collected
+            .extract_if(kept.., can_go)
+            .map(Work::New)
+            .collect();
+        wait.note_room(now);
+        output.start_giving_back(newest, Redelivery::AfterFullAckWait);
     }
 
     /// Drops the collected messages that another client has settled. A new leader can have given

@@ -132,8 +132,8 @@ pub(super) struct CatchUpWait {
     redelivery_streak: usize,
     next_pull: Instant,
     next_request: Instant,
-    /// When a missing message last came.
-    last_arrival: Instant,
+    /// Until when a missing message has come, or can still be expected.
+    expected_until: Instant,
     standing_by_since: Option<Instant>,
     detail: Option<Arc<str>>,
 }
@@ -163,7 +163,7 @@ impl CatchUpWait {
             redelivery_streak: 0,
             next_pull: now,
             next_request: now,
-            last_arrival: now,
+            expected_until: now,
             standing_by_since: None,
             detail: None,
         }
@@ -179,6 +179,11 @@ impl CatchUpWait {
         self.is_interrupted = true;
         self.redelivery_streak = 0;
         self.standing_by_since = None;
+    }
+
+    /// Notes that missing messages fit in memory again, so they get time to come.
+    pub(super) fn note_room(&mut self, now: Instant) {
+        self.expected_until = now + self.rules.max_wait;
     }
 
     pub(super) fn note_failed_request(&mut self, now: Instant) {
@@ -205,7 +210,7 @@ impl CatchUpWait {
             return;
         }
         self.redeliveries += 1;
-        self.last_arrival = now;
+        self.expected_until = self.expected_until.max(now);
         self.missing = self.missing.saturating_sub(1);
         if !self.rules.may_collect(deliveries) {
             self.pull_size = PullSize::None;
@@ -288,7 +293,7 @@ impl CatchUpWait {
 
     fn describe(&self, unsettled_count: UnsettledCount, now: Instant) -> String {
         let outlook = if unsettled_count.is_memory_full {
-            "and they do not fit in memory: raise delivery.max_in_flight_batches, and reload"
+            "and the memory is full: raise delivery.max_in_flight_batches and reload, or stop any other client of the durable"
                 .to_owned()
         } else if self.is_overdue(now) {
             "and overdue: stop any other client of the durable, or wait for the durable's backoff"
@@ -306,7 +311,7 @@ impl CatchUpWait {
 
     /// Returns whether the missing messages would have come by now, unless somebody works on them.
     pub(super) fn is_overdue(&self, now: Instant) -> bool {
-        now >= self.due.max(self.last_arrival) + REDELIVERY_TIME
+        now >= self.due.max(self.expected_until) + REDELIVERY_TIME
     }
 
     /// Returns the time at which a pull or a request can become due.
