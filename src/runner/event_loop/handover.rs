@@ -43,11 +43,12 @@ impl Runner {
         }
     }
 
-    /// A standby needs all messages: it writes none while this daemon keeps an older one, and that
-    /// one could need the newer ones as witnesses.
+    /// A standby takes over only from a sink that is down, and needs all messages: it writes none
+    /// while this daemon keeps an older one, which could need the newer ones as witnesses.
     fn may_hand_over(&self) -> bool {
         self.standby.is_none()
-            || (self.context.unacked.usage().parked.messages == 0
+            || (self.output.sink_down().is_some()
+                && self.context.unacked.usage().parked.messages == 0
                 && self
                     .context
                     .unacked

@@ -48,16 +48,17 @@ impl Runner {
             self.output.recall_unsent();
             self.note_interruption();
         }
+        let has_seen_client = self.standby.as_ref().is_some_and(Standby::has_seen_client);
+        self.context
+            .metrics
+            .standing_by
+            .set(i64::from(has_seen_client));
         let Some(standby) = &mut self.standby else {
             return;
         };
         if standby.take_due_request(now) {
             self.monitor.request(PollReason::Standby);
         }
-        self.context
-            .metrics
-            .standing_by
-            .set(i64::from(standby.has_seen_client()));
         // An open pull of this daemon would get the messages back.
         if standby.is_standing_by() && !self.intake.has_open_pulls() {
             self.intake.catch_up_mut().give_back(&mut self.output);

@@ -254,7 +254,7 @@ impl Output {
 
     /// Returns the text for readiness while messages wait without limit: the sink is down, or new
     /// messages fail and none is stored.
-    fn sink_down(&self) -> Option<Detail> {
+    pub(crate) fn sink_down(&self) -> Option<Detail> {
         self.hold.sink_down().or_else(|| {
             let seems_down = (self.scheduler.health().seems_down || self.waits_after_refusals())
                 && !self.is_last_error_clear();
