@@ -7,7 +7,7 @@
 mod backfill_check;
 mod bind;
 mod handover;
-mod standby;
+mod other_clients;
 mod stop;
 #[cfg(test)]
 mod tests;
