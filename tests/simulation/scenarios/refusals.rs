@@ -61,6 +61,8 @@ async fn the_default_wait_is_ten_minutes_and_a_quiet_time_or_a_stored_message_re
         (is_ready(&world, 0), world.server.dead_letters().len()),
         (false, 2000)
     );
+    world.pass(2 * MINUTE).await;
+    assert_eq!(world.server.dead_letters().len(), 2001);
     publish(&world, 1);
     until(&mut world, MINUTE, "ready", |world| is_ready(world, 0)).await;
 }

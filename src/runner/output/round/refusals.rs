@@ -113,13 +113,15 @@ impl Round<'_> {
         // A repair that came after the refusal can have ended the wait during the write.
         let mut before = self.incidents_before;
         let incidents = &mut *self.executor.attribution.incidents.lock();
+        let sequence = record.identity().sequence;
         let may_be_outdated = has_stored_nothing
-            && before.refusals.is_open()
-            && !incidents.lets_wait(record.identity().sequence, rules, now)
-            && before.note_refusal(record, history, rules, now).is_none();
-        if may_be_outdated {
-            return None;
-        }
+            && before.lets_wait(sequence, rules, now)
+            && !incidents.lets_wait(sequence, rules, now);
+        let incidents = if may_be_outdated {
+            &mut before
+        } else {
+            incidents
+        };
         incidents.note_refusal(record, history, rules, now)
     }
 
