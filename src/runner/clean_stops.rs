@@ -72,7 +72,8 @@ impl CleanStops {
         state.unwritten = state.unwritten.and_then(|note| note.above(ack_floor));
     }
 
-    /// Stores the note of this process, if it has one. Only for a clean stop. Cancel-safe.
+    /// Stores the note of this process, if it has one. Only for a clean stop, or when the process
+    /// drops its messages after a freeze. Cancel-safe.
     pub(super) async fn write(&self) {
         let due = {
             let state = self.0.lock();

@@ -259,6 +259,12 @@ impl DeliverySettings {
         self.keeps_key_order && !self.strict
     }
 
+    /// Whether a failed message holds back all later ones.
+    pub(crate) fn failure_blocks_all(&self) -> bool {
+        let has_one_key = self.keeps_key_order && self.partial_outages.has_subjects_as_keys;
+        self.order == Order::Stream && (self.strict || has_one_key)
+    }
+
     /// Whether messages can queue behind an older message of their key while others flow.
     pub(crate) const fn has_key_queues(&self) -> bool {
         self.orders_only_keys() || self.overtakes_slow_batches

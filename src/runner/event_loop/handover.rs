@@ -43,18 +43,22 @@ impl Runner {
         }
     }
 
-    /// A standby takes over only from a sink that is down, and needs all messages: it writes none
-    /// while this daemon keeps an older one, which could need the newer ones as witnesses.
+    /// The pause for a standby must delay no message that could be stored here. And a standby needs
+    /// all messages: it writes none while this daemon keeps an older one, which could need the newer
+    /// ones as witnesses.
     fn may_hand_over(&self) -> bool {
-        self.standby.is_none()
-            || (self.output.sink_down().is_some()
-                && self.context.unacked.usage().parked.messages == 0
-                && self
-                    .context
-                    .unacked
-                    .not_stored()
-                    .iter()
-                    .all(|identity| self.settler.may_nak(identity)))
+        if self.standby.is_none() {
+            return true;
+        }
+        let unacked = &self.context.unacked;
+        let is_all_blocked =
+            self.context.settings.failure_blocks_all() || self.output.sink_down().is_some();
+        is_all_blocked
+            && unacked.usage().parked.messages == 0
+            && unacked
+                .not_stored()
+                .iter()
+                .all(|identity| self.settler.may_nak(identity))
     }
 
     /// Gives the stuck messages back if the response shows pulls of other clients.

@@ -62,6 +62,10 @@ impl Runner {
         // An open pull of this daemon would get the messages back.
         if standby.is_standing_by() && !self.intake.has_open_pulls() {
             self.intake.catch_up_mut().give_back(&mut self.output);
+            // A handover has left the records behind that were being written.
+            if self.output.attempted_count() > 0 {
+                self.output.hand_over();
+            }
         }
     }
 

@@ -677,6 +677,14 @@ impl Output {
             .take_if(|work| settler.may_drop(&work.envelope().identity()));
         let count = work.len();
         self.start_giving_back(work, Redelivery::Silently);
+        // These messages have crashed nothing. Near the crash limit they would lose their order.
+        if count > 0 {
+            let context = Arc::clone(&self.context);
+            self.tasks.spawn(async move {
+                context.clean_stops.write().await;
+                FinishedTask::Settled
+            });
+        }
         count
     }
 

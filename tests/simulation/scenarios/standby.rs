@@ -90,6 +90,30 @@ async fn a_standby_takes_over_after_a_kill_and_from_a_sink_that_is_down() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_standby_gets_all_messages_of_a_worker_whose_writes_fail_slowly() {
+    for (order, seconds) in [
+        (Order::Any, 1),
+        (Order::Any, 20),
+        (Order::Stream, 1),
+        (Order::Stream, 20),
+    ] {
+        let mut world = with_standby(|setup| {
+            setup.delivery.order = order;
+            setup.delivery.partial_outages.has_subjects_as_keys = order == Order::Stream;
+        })
+        .await;
+        world.warehouses[0].set_conduct(Conduct::Transient { probe_passes: true });
+        world.warehouses[0].set_latency(seconds * SECOND);
+        traffic(&mut world, 2).await;
+        assert!(
+            world.settle_down(12 * ACK_WAIT).await,
+            "{order:?} {seconds}"
+        );
+        assert_eq!(stored(&world), [0, 20], "{order:?} {seconds}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn of_two_daemons_that_start_together_one_gives_way() {
     for backlog in [0, 2_000] {
         let mut world = world(|_| {});

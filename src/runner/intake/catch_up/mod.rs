@@ -17,6 +17,7 @@ mod wait;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use jetsink_base::log_throttle::LogThrottle;
 use jetsink_delivery::{ConsumerFacts, Order, Received};
 use jetsink_disposition::{Death, LeftBehind};
 use jetsink_message::envelope::{Identity, Incarnation};
@@ -45,6 +46,8 @@ pub(crate) struct CatchUp {
     collected: Vec<Received>,
     /// At most one request for the state of the durable.
     requests: JoinSet<Option<CatchUpPoll>>,
+    /// Allows one line a minute about a wait that was given up.
+    log_throttle: LogThrottle<60>,
     context: Arc<RunnerContext>,
 }
 
@@ -64,6 +67,7 @@ impl CatchUp {
             last_delivery: Some(0),
             collected: Vec::new(),
             requests: JoinSet::new(),
+            log_throttle: LogThrottle::default(),
             context: Arc::clone(context),
         }
     }
@@ -356,10 +360,12 @@ impl CatchUp {
         output: &mut Output,
     ) {
         self.context.metrics.catch_ups_abandoned.increment();
-        warn!(
-            missing,
-            "jetsink stops catching up, so messages may be stored out of order: {why}"
-        );
+        if self.log_throttle.is_due() {
+            warn!(
+                missing,
+                "jetsink stops catching up, so messages may be stored out of order: {why}"
+            );
+        }
         if why == CatchUpFailure::NearCrashLimit {
             // Another message could crash the process while these are in memory, so they go first.
             let mut messages = std::mem::take(&mut self.collected);

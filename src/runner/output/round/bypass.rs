@@ -19,7 +19,7 @@ use crate::writer::{Admittance, WriteEnd};
 
 /// An outage that ends during a bypass makes dead letters of good messages. So a bypass that fails
 /// is followed by a pause of this many times its duration.
-const PAUSE_FACTOR: u32 = 10;
+const PAUSE_FACTOR: u32 = 30;
 
 impl Round<'_> {
     pub(super) fn has_blocker(&self, group: &[Admitted]) -> bool {
