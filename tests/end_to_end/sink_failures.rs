@@ -45,8 +45,8 @@ async fn an_idle_daemon_without_its_directory_is_not_ready() {
 }
 
 /// Starts a daemon for 200 messages, and waits until it retries an endpoint that responds to all of
-/// them with this status.
-async fn retry_against(status: StatusCode) -> (Rig, Endpoint, Daemon) {
+/// them with this status, and is not ready for this reason.
+async fn retry_against(status: StatusCode, reason: &str) -> (Rig, Endpoint, Daemon) {
     let endpoint = Endpoint::start();
     endpoint.answer(move |_| status.into_response());
     let rig = RigPlan::unlimited_deliveries().start().await;
@@ -57,14 +57,15 @@ async fn retry_against(status: StatusCode) -> (Rig, Endpoint, Daemon) {
         .set("sink.http.url", endpoint.url());
     let mut daemon = Daemon::start(&settings, &[]);
     rig.client.publish_many("src.a", small(200)).await;
-    daemon.not_ready_because("sink_down").await;
+    daemon.not_ready_because(reason).await;
     daemon.counts_again("jetsink_retries_total", &[], 1).await;
     (rig, endpoint, daemon)
 }
 
 #[tokio::test]
 async fn an_endpoint_that_refuses_everything_causes_only_sixteen_dead_letters() {
-    let (rig, mut endpoint, mut daemon) = retry_against(StatusCode::BAD_REQUEST).await;
+    let (rig, mut endpoint, mut daemon) =
+        retry_against(StatusCode::BAD_REQUEST, "too_many_rejections").await;
     // The endpoint is down for its repair. A write with responses from before and after the repair
     // would show a working sink, and so make its refusals final.
     endpoint.kill();
@@ -79,7 +80,8 @@ async fn an_endpoint_that_refuses_everything_causes_only_sixteen_dead_letters() 
 
 #[tokio::test]
 async fn an_endpoint_that_fails_everything_causes_no_dead_letter() {
-    let (rig, endpoint, daemon) = retry_against(StatusCode::INTERNAL_SERVER_ERROR).await;
+    let (rig, endpoint, daemon) =
+        retry_against(StatusCode::INTERNAL_SERVER_ERROR, "sink_down").await;
     endpoint.answer(|_| StatusCode::OK.into_response());
     rig.drained().await;
     daemon.stop().await;

@@ -478,7 +478,7 @@ async fn a_flood_of_bad_messages_stops_nothing_and_a_wrong_table_costs_few_dead_
             rig.client
                 .publish_many("src.a", vec![b"{\"id\":3}".to_vec(); 100])
                 .await;
-            daemon.not_ready_because("sink_down").await;
+            daemon.not_ready_because("too_many_rejections").await;
             let refused = rig.dead_letters().await.len() - 1000;
             assert!(refused <= 16, "{refused}");
             server.sql("ALTER TABLE orders DROP CONSTRAINT wrong").await;
