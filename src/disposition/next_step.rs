@@ -92,10 +92,10 @@ pub fn next_step(
     let step = backoff_step(&mut history, cause, is_split, observation, rules);
     let mut due = now + step.map(&mut delay_of).unwrap_or_default();
     // A wait ends with a last try, which the backoff must not postpone.
-    let deadline = case.and_then(|case| rules.deadline(case.ground, case.since));
-    let last_try = history
-        .parent_deadline(rules)
-        .or(deadline.filter(|_| history.is_at_fault || (rules.strict && history.lacks_parent)));
+    let deadline = case
+        .filter(|_| history.is_at_fault || (rules.strict && history.lacks_parent))
+        .and_then(|case| rules.deadline(case.ground, case.since));
+    let last_try = history.parent_deadline(rules).or(deadline);
     if let Some(last_try) = last_try.filter(|time| *time > now) {
         // Further failures of an orphan that is at fault would show nothing new.
         let skips_tries = history.is_at_fault && history.lacks_parent;

@@ -296,7 +296,7 @@ impl CatchUp {
             .saturating_sub(missing)
             .max(self.collected.len() / 2);
         let can_go =
-            |received: &mut Received| wait.rules().may_collect(received.counted_deliveries() + 1);
+            |received: &mut Received| wait.rules().may_return(received.counted_deliveries());
         let newest = self
             .collected
             .extract_if(kept.., can_go)

@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use crate::binding::Durable;
-use crate::delivery_count::can_spare_a_delivery;
+use crate::delivery_count::{RESERVED_DELIVERIES, can_spare_a_delivery};
 
 /// The longest step of a durable's `backoff` that jetsink expects. Steps can be hours.
 const MAX_BACKOFF: Duration = Duration::from_secs(300);
@@ -69,6 +69,12 @@ impl CatchUpRules {
     /// Returns whether a message with this delivery count can share the memory with others.
     pub(super) const fn may_collect(&self, deliveries: u64) -> bool {
         can_spare_a_delivery(deliveries, self.crash_limit)
+    }
+
+    /// Returns whether a collected message can go back to make room. It must keep its place in the
+    /// order through the restart that a full memory asks for.
+    pub(super) const fn may_return(&self, deliveries: u64) -> bool {
+        self.may_collect(deliveries.saturating_add(RESERVED_DELIVERIES))
     }
 }
 
