@@ -337,25 +337,17 @@ class ChartTest(unittest.TestCase):
             self.assertNotEqual(result.returncode, 0, expected)
             self.assertIn(expected, result.stderr)
 
-    def test_the_notes_warn_if_strict_would_run_in_two_daemons(self) -> None:
+    def test_the_notes_forbid_scaling_only_with_partitions(self) -> None:
         # `helm template` does not print the notes, so a copy of the chart puts them into an object.
         chart = self.copy_of_chart()
         (chart / "templates/NOTES.txt").rename(chart / "notes.txt")
         (chart / "templates/notes.yaml").write_text(
             'kind: Notes\ntext: {{ tpl (.Files.Get "notes.txt") . | toJson }}'
         )
-        strict = MINIMAL | {"config": "[delivery]\nstrict = true\n"}
-        deployment = strict | {"persistence": {"enabled": False}}
-        for values, warnings in (
-            (strict, 0),
-            (strict | {"replicaCount": 2}, 1),
-            (deployment, 1),
-            (deployment | {"updateStrategy": {"type": "Recreate"}}, 0),
-            (deployment | {"config": "#strict = true"}, 0),
-            (deployment | {"config": strict["config"] + PARTITIONS}, 0),
-        ):
+        strict = MINIMAL | {"config": "[delivery]\nstrict = true\n", "replicaCount": 2}
+        for values, is_forbidden in (strict, False), (PARTITIONED, True):
             notes = render(values, chart)["Notes"]["text"]
-            self.assertEqual(notes.count("WARNING"), warnings, notes)
+            self.assertEqual("Do not scale" in notes, is_forbidden, notes)
 
 
 if __name__ == "__main__":
