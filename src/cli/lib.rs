@@ -205,8 +205,10 @@ fn command() -> clap::Command {
 }
 
 fn parse() -> Result<Cli, clap::Error> {
-    let arguments = command()
+    // The layout of the help is slow, and only an error or a request for help needs it.
+    let arguments = shorthands::add_to(Cli::command())
         .try_get_matches()
+        .or_else(|_| command().try_get_matches())
         .map_err(show_config::explain_flags)
         .map_err(flags::explain_second_destination)?;
     if standard_input::is_read_twice(&arguments) {
