@@ -17,8 +17,8 @@ use super::{ConfigFile, Done, EXIT_CONFIG, directory, fail, one_of, output};
 pub(super) struct Arguments {
     #[command(flatten)]
     file: ConfigFile,
-    /// The command that needs the permissions: `jetsink run` (daemon), `dlq`, `check --connect`,
-    /// `consumer` or `audit`
+    /// The command that needs the permissions: `jetsink run` (daemon), `run --load-again` (load),
+    /// `dlq`, `check --connect`, `consumer` or `audit`
     #[arg(long = "for", value_name = "COMMAND", value_parser = one_of(For::ALL, For::as_str), default_value = For::Daemon.as_str())]
     whom: For,
 }

@@ -15,13 +15,15 @@ use serde_json::{Map, Value};
 use super::problem::printable;
 
 const HIDING_STEPS: [&str; 3] = ["hash", "mask", "remove"];
+const HIDDEN: &str = "hidden";
+const ENCRYPTED: &str = "encrypted";
 
 /// What a section loses of the section that it replaces.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DroppedRules {
     pub section: &'static str,
-    /// The paths that are no longer hidden, the subjects that are no longer encrypted, or the parts
-    /// that dead letters no longer leave out.
+    /// The paths that are no longer hidden, the subjects that are no longer encrypted, the filter that no
+    /// longer applies, or the parts that dead letters no longer leave out. Users accept them by these names.
     pub lost: Vec<String>,
     protection: &'static str,
     base: PathBuf,
@@ -92,9 +94,22 @@ pub(super) fn rules_of(
         }
     }
 
+    let filter_in = |tree| {
+        let has_where = section_has(tree, "transform", "where");
+        let mut rules = rules(tree, "transform").filter(is_reached);
+        let has_keep = rules.any(|rule| rule.get("keep").is_some());
+        has_where.then_some("where").or(has_keep.then_some("keep"))
+    };
+    let filter = filter_in(replaced).filter(|_| filter_in(values).is_none());
+
     let losses = [
-        ("transform", "hidden", paths),
-        ("encryption", "encrypted", subjects),
+        ("transform", HIDDEN, paths),
+        (
+            "transform",
+            "applied",
+            Vec::from_iter(filter.map(str::to_owned)),
+        ),
+        ("encryption", ENCRYPTED, subjects),
         (
             "dead_letter",
             "left out",
@@ -111,6 +126,28 @@ pub(super) fn rules_of(
     dropped.collect()
 }
 
+/// The paths that `wanted` hides and the subjects that it encrypts, and `actual` does not.
+pub(super) fn protection_beyond(
+    wanted: &Map<String, Value>,
+    actual: &Map<String, Value>,
+) -> Vec<String> {
+    let lacking = |tree| {
+        let dropped = rules_of(actual, tree, Path::new("")).into_iter();
+        let dropped = dropped.filter(|rules| [HIDDEN, ENCRYPTED].contains(&rules.protection));
+        Vec::from_iter(dropped.flat_map(|rules| rules.lost))
+    };
+    // Read loosely, conditional rules of one subject seem to lack each other's paths.
+    let mut beyond = lacking(wanted);
+    let seeming = lacking(actual);
+    beyond.retain(|name| !seeming.contains(name));
+    beyond
+}
+
+fn section_has(tree: &Map<String, Value>, section: &str, key: &str) -> bool {
+    tree.get(section)
+        .is_some_and(|section| section.get(key).is_some())
+}
+
 /// What the replaced `[dead_letter]` leaves out, and the new one does not mention.
 fn shown_in_letters(values: &Map<String, Value>, replaced: &Map<String, Value>) -> Vec<String> {
     let (Some(own), Some(base)) = (values.get("dead_letter"), replaced.get("dead_letter")) else {
@@ -118,8 +155,8 @@ fn shown_in_letters(values: &Map<String, Value>, replaced: &Map<String, Value>) 
     };
     let mut shown = Vec::new();
     for (key, part) in [
-        ("include_payload", "the payload"),
-        ("include_headers", "the headers"),
+        ("include_payload", "payload"),
+        ("include_headers", "headers"),
     ] {
         if base.get(key) == Some(&Value::Bool(false)) && own.get(key).is_none() {
             shown.push(part.to_owned());
@@ -130,7 +167,7 @@ fn shown_in_letters(values: &Map<String, Value>, replaced: &Map<String, Value>) 
         let (listed, usual) = (Redaction::new(listed), Redaction::default());
         let dropped = texts(base.get("redact_headers"))
             .filter(|name| !listed.covers(name) && !usual.covers(name));
-        shown.extend(dropped.map(|name| format!("the header {}", printable(name))));
+        shown.extend(dropped.map(|name| format!("headers.{}", printable(name))));
     }
     shown
 }
@@ -202,8 +239,40 @@ mod tests {
         );
         assert_eq!(
             lost("dead_letter.subject = 'dlq'"),
-            ["left out: the payload, the header X-User"]
+            ["left out: payload, headers.X-User"]
         );
+    }
+
+    #[test]
+    fn a_shared_filter_is_lost_only_if_no_filter_remains() {
+        let shared = toml::from_str("transform.where = 'a'").unwrap();
+        for (own, expected) in [
+            ("transform.rules = [{ set.a = '1' }]", Some("where")),
+            ("transform.where = 'b'", None),
+            ("transform.rules = [{ keep = 'b' }]", None),
+        ] {
+            let dropped = rules_of(&toml::from_str(own).unwrap(), &shared, Path::new(""));
+            let lost = dropped.first().map(|rules| rules.lost.concat());
+            assert_eq!(lost.as_deref(), expected, "{own}");
+        }
+    }
+
+    #[test]
+    fn only_a_further_path_or_subject_is_protection_beyond_the_rules_in_effect() {
+        let conditional = "{ when = 'x', mask = ['payload.a'] }, { mask = ['payload.b'] }";
+        let tree = |text: &str| toml::from_str(&text.replace("RULES", conditional)).unwrap();
+        let actual = tree("transform.rules = [RULES]");
+        for (wanted, expected) in [
+            ("transform.rules = [RULES]\ntypo = 1", ""),
+            ("transform.where = 'x'", ""),
+            (
+                "transform.rules = [{ hash = 'payload.c' }, RULES]",
+                "payload.c",
+            ),
+            ("encryption.rules = [{ subject = 'a.>' }]", "a.>"),
+        ] {
+            assert_eq!(protection_beyond(&tree(wanted), &actual).concat(), expected);
+        }
     }
 
     #[test]

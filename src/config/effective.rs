@@ -263,6 +263,17 @@ impl Effective {
         Value::Object(root)
     }
 
+    /// The values as a file would have them.
+    pub(super) fn values(&self) -> Map<String, Value> {
+        let mut root = Map::new();
+        for Entry { path, value, .. } in self.entries() {
+            if let Some(value) = value {
+                insert(&mut root, path, value.clone());
+            }
+        }
+        root
+    }
+
     fn has_value_in(&self, table: &str) -> bool {
         let is_within = |entry: &Entry| {
             entry

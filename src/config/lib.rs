@@ -14,6 +14,7 @@
 //! `show-config` are made from that. `directory` loads a directory of such files, and `partitions`
 //! makes the settings of each partition.
 
+mod advised;
 mod assignment;
 mod defaults;
 pub mod directory;
@@ -56,6 +57,7 @@ use jetsink_delivery::BacklogStrategy;
 use jetsink_jetstream::connection::ConnectionSettings;
 use serde_json::{Value, json};
 
+pub use advised::ConsumerSetting;
 pub use assignment::Assignment;
 pub use dropped::DroppedRules;
 pub use effective::{Effective, Entry, Origin};
@@ -63,7 +65,7 @@ pub use environment::Environment;
 pub use environment::{other_sources_of_secret, variable_of};
 use extends::{Chain, Layers};
 pub use json_schema::schema;
-pub use location::{Location, accept_flag};
+pub use location::Location;
 pub use nearest::choice as nearest;
 pub use nearest::synonyms_of;
 pub use overrides::{Override, is_delete_url};
@@ -138,6 +140,21 @@ pub fn reload(
         Some(text) => parse(text.expose(), Input::argument(path).name(), environment),
         None => load(path, environment),
     }
+}
+
+/// What the file of a `running` pipeline hides or encrypts by now, and that pipeline does not. It is for
+/// a file that is not valid, so it reads the rules loosely.
+pub fn unapplied_protection(running: &Loaded, environment: &Environment) -> Vec<String> {
+    let file = running.settings.location.file();
+    let Some((file, Ok((text, _)))) = file.map(|file| (file, read_text(file, environment))) else {
+        return Vec::new();
+    };
+    let environment = &mut environment.clone();
+    environment.flags.clone_from(&running.effective.flags);
+    let mut layers = Layers::parse(&text, file);
+    environment.apply(&mut layers.written, keys::table(), &mut layers.findings);
+    let in_effect = running.effective.values();
+    dropped::protection_beyond(&layers.written.tree, &in_effect)
 }
 
 /// Loads a configuration from a text that is not in a file yet. Errors name the text by this path, and its extension says the

@@ -1,6 +1,5 @@
 //! Where a configuration comes from, and the advised commands that must read it again.
 
-use std::fmt::Display;
 use std::path::{Path, PathBuf};
 
 use jetsink_base::derived_durable::is_derived;
@@ -9,6 +8,7 @@ use jetsink_base::text::shell_word;
 use jetsink_diagnostics::{FlagCommands, FlagOrigin, PipelineForm};
 use jetsink_nats::BindMode;
 
+use super::advised::{ConsumerSetting, Syntax};
 use super::{Environment, Settings};
 
 const WITH_VARIABLES: &str = " with the daemon's JETSINK_ variables";
@@ -115,29 +115,18 @@ impl Location {
         }
     }
 
-    /// How to name the durable.
-    pub fn durable_setting(&self, name: &str) -> String {
-        match self.flags {
-            Some(_) => format!("--durable {}", shell_word(name)),
-            None => format!("consumer.durable = \"{name}\""),
-        }
+    /// The settings as text that is valid in the user's own line or file. Further lines are indented.
+    pub fn advice(&self, settings: &[ConsumerSetting]) -> String {
+        self.syntax().write(settings)
     }
 
-    /// How to accept these tokens.
-    pub fn accept_setting(&self, tokens: &[String]) -> String {
-        match self.flags {
-            Some(_) => accept_flag(tokens),
-            None => format!("consumer.accept = {}", toml::Value::from(tokens.to_vec())),
-        }
-    }
-
-    /// How to start a new durable at a stream sequence.
-    pub fn start_setting(&self, sequence: impl Display) -> String {
-        match self.flags {
-            Some(_) => format!("--from-sequence {sequence}"),
-            None => format!(
-                "consumer.deliver_policy = \"start_sequence\" and consumer.start_sequence = {sequence}"
-            ),
+    /// It reads the file, since a key's spelling in TOML depends on the lines before it.
+    fn syntax(&self) -> Syntax {
+        match (&self.source, &self.file) {
+            _ if self.flags.is_some() => Syntax::Flags,
+            (Source::Variables, _) => Syntax::Variables,
+            (_, Some(file)) => Syntax::of_file(file),
+            (_, None) => Syntax::Section,
         }
     }
 
@@ -211,11 +200,6 @@ impl Location {
         };
         format!("run{variables}: {}", command_line(command, config))
     }
-}
-
-/// The flag that accepts these tokens.
-pub fn accept_flag(tokens: &[String]) -> String {
-    format!("--set consumer.accept={}", shell_word(&tokens.join(",")))
 }
 
 fn command_line(command: &str, config: Option<&Path>) -> String {

@@ -45,7 +45,7 @@ pub struct Settings {
     pub rule_context: RuleContext,
     /// A setting of the sink has `{instance}`, so each daemon may have a destination of its own.
     pub has_sink_per_instance: bool,
-    /// The sink's URL is written in the file, and does not come from a secret, a variable or `--set`.
+    /// The sink's URL is written in the file or in a flag, and does not come from a secret or a variable.
     pub has_written_url: bool,
     /// `dead_letter.include_payload` is set, and does not just have its default.
     pub has_payload_choice: bool,

@@ -97,7 +97,7 @@ pub(super) fn validate(
     }
     let has_sink_per_instance = names_instance(&sections.sink);
     let url_place = places.get(&format!("sink.{}.url", sections.sink.name()));
-    let has_written_url = matches!(url_place, Some(Place::File { .. }));
+    let has_written_url = matches!(url_place, Some(Place::File { .. } | Place::Flag(_)));
     let partitioned = partitioned(&sections, &pipeline, instance, &mut validator);
     validator.section(ROOT, |checks| {
         check_batches(&sections, checks);

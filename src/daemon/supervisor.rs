@@ -2,22 +2,24 @@
 //!
 //! A reload applies the whole file or nothing. It swaps the stages of the running workload if only
 //! they have changed. Otherwise it restarts the workload, and goes back to the old settings if the
-//! new ones cannot start.
+//! new ones cannot start. But if the refused file protects more than those, the pipeline holds.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
 use jetsink_base::error::chain;
-use jetsink_config::Loaded;
+use jetsink_base::text::on_one_line;
+use jetsink_config::{self as config, Environment, Loaded};
 use jetsink_diagnostics::NotReady;
 use jetsink_nats::OnGone;
+use jetsink_pipeline::changes::unapplied_protection;
 use jetsink_pipeline::{keys_needing_restart, longest_stop};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
-use tracing::error;
+use tracing::{error, warn};
 
 use super::exit::Exit;
 use super::in_effect::InEffect;
@@ -37,6 +39,8 @@ enum Phase {
     Running,
     /// The workload has ended, and the next one starts at this time.
     Due(Instant),
+    /// The workload has ended, and only a reload starts another.
+    Held,
 }
 
 enum Event {
@@ -57,6 +61,8 @@ pub(super) struct Supervisor<L: Launch> {
     has_run: bool,
     /// A reload has restarted the workload, and its result is not reported yet.
     is_reloading: bool,
+    /// What a refused file hides or encrypts beyond the settings in effect, until a reload is applied.
+    unapplied: Vec<String>,
     stop: CancellationToken,
 }
 
@@ -79,6 +85,7 @@ impl<L: Launch> Supervisor<L> {
             reporter: Reporter::new(first),
             has_run: false,
             is_reloading: false,
+            unapplied: Vec::new(),
             stop,
         })
     }
@@ -87,6 +94,7 @@ impl<L: Launch> Supervisor<L> {
     pub(super) async fn run(mut self, mut reloads: watch::Receiver<Option<Request>>) -> Exit {
         loop {
             let flow = match self.next_event(&mut reloads).await {
+                Event::Stop if self.phase == Phase::Held => ControlFlow::Break(Exit::Success),
                 Event::Stop => {
                     self.workload.begin_stop();
                     ControlFlow::Break(self.workload.exit().await)
@@ -108,14 +116,15 @@ impl<L: Launch> Supervisor<L> {
     async fn next_event(&self, reloads: &mut watch::Receiver<Option<Request>>) -> Event {
         let due = match self.phase {
             Phase::Due(time) => Some(time),
-            Phase::Starting | Phase::Running => None,
+            Phase::Starting | Phase::Running | Phase::Held => None,
         };
+        let is_active = matches!(self.phase, Phase::Starting | Phase::Running);
         tokio::select! {
             biased;
             () = self.stop.cancelled() => Event::Stop,
             () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => Event::Due,
             true = self.workload.has_started(), if self.phase == Phase::Starting => Event::Started,
-            exit = self.workload.exit(), if due.is_none() => Event::Ended(exit),
+            exit = self.workload.exit(), if is_active => Event::Ended(exit),
             Some(request) = next_request(reloads) => Event::Reload(Box::new(request)),
         }
     }
@@ -125,6 +134,7 @@ impl<L: Launch> Supervisor<L> {
         self.has_run = true;
         self.in_effect.confirm();
         systemd::notify_ready();
+        self.unapplied.clear();
         if std::mem::take(&mut self.is_reloading) {
             self.report_success();
         }
@@ -158,9 +168,15 @@ impl<L: Launch> Supervisor<L> {
 
     fn handle_failed_start(&mut self, exit: Exit, cause: String) -> ControlFlow<Exit> {
         self.is_reloading = false;
+        let refused = self.in_effect.current();
         if self.in_effect.fall_back() {
             self.report_failure(&ReloadError::FailedStart(cause));
+            let earlier = self.in_effect.current();
+            self.note_unapplied(unapplied_protection(&refused.settings, &earlier.settings));
             self.phase = Phase::Due(Instant::now());
+            if !self.unapplied.is_empty() {
+                self.hold();
+            }
             return ControlFlow::Continue(());
         }
         let on_gone = self.in_effect.current().settings.consumer.on_gone;
@@ -186,19 +202,65 @@ impl<L: Launch> Supervisor<L> {
         let new = match request {
             Ok(new) => Arc::new(within_process(new, &old)),
             Err(error) => {
-                self.report_failure(&error);
-                return ControlFlow::Continue(());
+                let reading = spawn_blocking(move || {
+                    config::unapplied_protection(&old, &Environment::of_process())
+                });
+                return self.refuse(&error, reading.await.unwrap_or_default()).await;
             }
         };
         let keys = keys_needing_restart(&old, &new);
         let applying = self.check_and_swap(&old, &new, &keys);
         match self.stop.run_until_cancelled(applying).await {
             None => {}
-            Some(Err(error)) => self.report_failure(&error),
+            Some(Err(error)) => {
+                let unapplied = unapplied_protection(&new.settings, &old.settings);
+                return self.refuse(&error, unapplied).await;
+            }
             Some(Ok(())) if keys.is_empty() => self.note_swap(new),
             Some(Ok(())) => return self.restart(&old, new, &keys).await,
         }
         ControlFlow::Continue(())
+    }
+
+    /// Keeps the settings in effect, unless they lack the `unapplied` protection of the refused file.
+    async fn refuse(&mut self, error: &ReloadError, unapplied: Vec<String>) -> ControlFlow<Exit> {
+        self.report_failure(error);
+        if !self.note_unapplied(unapplied) {
+            return ControlFlow::Continue(());
+        }
+        self.stop_workload(&self.in_effect.current()).await?;
+        self.hold();
+        // A backfill cannot start again.
+        if self.launcher.is_backfill() {
+            return ControlFlow::Break(Exit::Configuration);
+        }
+        ControlFlow::Continue(())
+    }
+
+    /// Returns whether there is any.
+    fn note_unapplied(&mut self, unapplied: Vec<String>) -> bool {
+        let has_any = !unapplied.is_empty();
+        if has_any {
+            self.unapplied = unapplied;
+        }
+        has_any
+    }
+
+    /// The workload must have ended.
+    fn hold(&mut self) {
+        self.phase = Phase::Held;
+        let text = on_one_line(&format!(
+            "the refused file hides or encrypts {}, which the earlier settings would store in plain text; correct the \
+             file, and send SIGHUP",
+            self.unapplied.join(", ")
+        ));
+        let code = NotReady::Held.as_str();
+        warn!(code, "jetsink holds its messages: {text}");
+        for Telemetry { health, .. } in self.launcher.telemetry() {
+            health.end_liveness();
+            health.reset(None);
+            health.not_ready_as_warned(NotReady::Held, text.as_str());
+        }
     }
 
     /// Checks `new`, and applies it if no `keys` need a restart.
@@ -230,8 +292,9 @@ impl<L: Launch> Supervisor<L> {
 
     fn note_swap(&mut self, new: Arc<Loaded>) {
         self.in_effect.swap(new);
-        if let Phase::Due(time) = &mut self.phase {
-            *time = Instant::now();
+        self.unapplied.clear();
+        if matches!(self.phase, Phase::Due(_) | Phase::Held) {
+            self.phase = Phase::Due(Instant::now());
         }
         self.report_success();
     }
@@ -245,15 +308,19 @@ impl<L: Launch> Supervisor<L> {
     ) -> ControlFlow<Exit> {
         Reporter::restarts(&self.launcher.telemetry(), keys);
         self.in_effect.attempt(new);
+        self.stop_workload(old).await?;
+        self.is_reloading = true;
+        self.phase = Phase::Due(Instant::now());
+        ControlFlow::Continue(())
+    }
+
+    /// Stops the workload gracefully. It has the `old` settings.
+    async fn stop_workload(&self, old: &Loaded) -> ControlFlow<Exit> {
         self.workload.begin_stop();
         let deadline = longest_stop(&old.settings).saturating_add(STOP_MARGIN);
         match timeout(deadline, self.workload.exit()).await {
             Ok(Exit::Software) => ControlFlow::Break(Exit::Software),
-            Ok(_) => {
-                self.is_reloading = true;
-                self.phase = Phase::Due(Instant::now());
-                ControlFlow::Continue(())
-            }
+            Ok(_) => ControlFlow::Continue(()),
             // It can still hold its sink, so no successor may start beside it.
             Err(_) => {
                 error!(

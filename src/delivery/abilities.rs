@@ -4,6 +4,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use jetsink_base::clock::Timestamp;
+use jetsink_disposition::Fault;
 use jetsink_message::envelope::Identity;
 
 use super::history::StreamHistory;
@@ -50,6 +51,27 @@ pub trait Memory: Send + Sync {
     fn note_ack_floor(&self, _sequence: u64) -> BoxFuture<'_, ()> {
         Box::pin(std::future::ready(()))
     }
+
+    /// Deletes the live keys whose last message has expired, and returns their number. Only a mirror
+    /// that stores each key's sequence can do that. jetsink asks only when the sink has every message.
+    ///
+    /// # Errors
+    /// The destination may still have such keys.
+    fn delete_expired(&self, _messages: ExpiredMessages) -> BoxFuture<'_, Result<u64, Fault>> {
+        Box::pin(std::future::ready(Ok(0)))
+    }
+}
+
+/// The messages that a key-value bucket no longer has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ExpiredMessages {
+    /// The bucket has existed since this time.
+    pub since: Timestamp,
+    /// The first sequence that is not expired.
+    pub first_sequence: u64,
+    /// The time of that message, unless the bucket is empty. A redriven message is younger than the
+    /// sequence in its row says.
+    pub first_time: Option<Timestamp>,
 }
 
 /// Remembers no message.

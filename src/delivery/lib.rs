@@ -48,7 +48,7 @@ pub use skipped::SkipProof;
 
 pub use stop_note::{StopNote, StopNotes};
 pub use {
-    abilities::{Memory, Rehearsal},
+    abilities::{ExpiredMessages, Memory, Rehearsal},
     admitted::{Admitted, CommitProof, Committed, WriteOutcome},
     backlog::BacklogStrategy,
     batch::{BatchOrder, WriteBatch, WriteReport},

@@ -174,8 +174,8 @@ codes! {
     Held = "held" {
         title: "The pipeline holds its messages",
         part: Pipeline,
-        remedy: "Make the repair that the text names. To go on without it, add its token to \
-            consumer.accept, and send SIGHUP.",
+        remedy: "Make the repair that the text names. To go on without it, add the entry that \
+            the text names to consumer.accept, and send SIGHUP.",
     }
 
     [warnings]
@@ -224,8 +224,8 @@ codes! {
             change both together.",
     }
     /// The table, index, topic or stream is new, but the durable has already settled messages and
-    /// will not deliver them again. The daemon [holds](docs/guides/changes.md#holds) if a keyed
-    /// destination or a ledger has vanished. Names from a template are not checked.
+    /// will not deliver them again. The daemon [holds](docs/guides/changes.md#holds) if its table,
+    /// index or topic has vanished. Names from a template are not checked.
     DestinationNew = "destination_new", "refusal or warning" {
         title: "The destination lacks earlier messages",
         part: Sink,
@@ -351,13 +351,14 @@ codes! {
             that jetsink permissions -c FILE prints.",
     }
     /// The last [SIGHUP](docs/guides/production-host.md#a-changed-configuration) has found a file
-    /// that is wrong, or that would lose something. The pipeline runs as before.
+    /// that is wrong, or that would lose something. The pipeline runs as before, unless that file hides
+    /// or encrypts more: then it holds.
     ReloadFailed = "reload_failed" {
         title: "The changed file is not valid",
         part: Pipeline,
         lifetime: UntilEnded,
-        remedy: "Correct the file and send SIGHUP. Until then the pipeline runs as before, \
-            but would not start again.",
+        remedy: "Correct the file and send SIGHUP. Until then the pipeline runs as before \
+            or holds, and would not start again.",
     }
     /// At the last SIGHUP the file had changes of `[admin]` or `[logging]`, which [a reload
     /// cannot apply](docs/guides/production-host.md#a-changed-configuration). The warning names
@@ -683,8 +684,8 @@ codes! {
     /// The dead-letter stream is a work queue: acknowledging a dead letter deletes it.
     DeadLetterWorkQueue = "dead_letter_work_queue", "warning";
     /// The dead-letter stream is in memory, or flushes asynchronously, so a crash of its server can
-    /// lose dead letters.
-    DeadLetterVolatile = "dead_letter_volatile", "warning";
+    /// lose dead letters. One in memory is refused beside a stream on disk.
+    DeadLetterVolatile = "dead_letter_volatile", "refusal or warning";
     /// The dead-letter stream has fewer replicas than the source stream, so a lost disk can lose
     /// dead letters.
     DeadLetterReplicas = "dead_letter_replicas", "warning";

@@ -1,7 +1,5 @@
 //! What advice can offer to a pipeline without a file.
 
-use std::path::PathBuf;
-
 /// The commands for a shell that follow from the flags of `jetsink run`. They have no secrets.
 #[derive(Clone, Debug)]
 pub struct FlagCommands {
@@ -18,8 +16,6 @@ pub struct FlagCommands {
 pub struct FlagOrigin {
     /// Whether the name of the durable follows from the flags.
     pub derives_durable: bool,
-    /// The path in `--to`, if it is relative. The settings have it as an absolute path.
-    pub relative_path: Option<PathBuf>,
     /// The `jetsink init` that saves the flags as `file`.
     pub init: String,
     /// A name that no file has yet.

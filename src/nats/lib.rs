@@ -55,7 +55,7 @@ pub use durable::metadata::{ConsumerNotes, MetadataError};
 pub use durable::plan::{ConsumerPlan, Verdict};
 pub use durable::reconcile::Outcome;
 pub use durable::reconcile::{Applied, Reconciler};
-pub use durable::rewind::{Spare, Successor, spare_name};
+pub use durable::rewind::{Spare, Successor};
 pub use durable::sole_client::has_client;
 pub use durable::stop_notes::DurableStopNotes;
 pub use error::{ApiError, NatsError};

@@ -42,8 +42,8 @@ pub struct ConsumerSettings {
     /// interest stream it creates the durable again itself, if `mode` allows that. With `exit`,
     /// jetsink exits.
     pub on_gone: OnGone,
-    /// The tokens of the harms that you accept, as a refusal or a hold prints them. Each permits
-    /// only its own loss, so it can stay in the file. See docs/guides/changes.md.
+    /// The harms that you accept, such as `mask_lost:payload.email`. An entry permits only what it
+    /// names, and one that matches nothing is ignored, so it can stay in the file. See docs/guides/changes.md.
     pub accept: Vec<String>,
     /// The subject filters of the durable. An empty list counts as not set: a durable that jetsink
     /// has created must then have no filter. The filters must not

@@ -28,7 +28,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tracing::warn;
 
-use super::changes::RecordKeeper;
+use super::changes::{RecordKeeper, check_letters_in_memory};
 use super::comparison::Comparison;
 use super::observer::ConnectionObserver;
 use super::open_sink;
@@ -144,8 +144,8 @@ impl<'a> Binder<'a> {
         }
     }
 
-    pub(super) fn sink(&self) -> &dyn Sink {
-        &*self.sink
+    pub(super) const fn sink(&self) -> &Arc<dyn Sink> {
+        &self.sink
     }
 
     pub(super) fn comparison(&self) -> Arc<Comparison> {
@@ -196,7 +196,10 @@ impl<'a> Binder<'a> {
         }
         if !self.settings.consumer.watches() {
             Box::pin(self.comparison.at_bind(&bound, &*self.sink)).await;
-            tasks.spawn(self.comparison().follow_sink(Arc::clone(&self.sink)));
+            tasks.spawn(
+                self.comparison()
+                    .follow_sink(Arc::clone(&self.sink), connection.clone()),
+            );
         }
         let publisher = publisher?;
         if let Some(record) = &self.record {
@@ -392,6 +395,11 @@ impl<'a> Binder<'a> {
                 );
             }
             checked => checked?,
+        }
+        let source = bound.stream.as_ref();
+        if let Some(source) = source.filter(|_| publisher.is_in_memory() && !self.was_bound()) {
+            let checked = check_letters_in_memory(self.settings, &source.config);
+            checked.map_err(|refusal| NatsError::Settings(refusal.on_one_line()))?;
         }
         tasks.spawn(Box::pin(Arc::clone(&publisher).watch()));
         Ok(publisher)

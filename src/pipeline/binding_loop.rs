@@ -6,6 +6,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::OptionFuture;
 use jetsink_base::backoff::{Backoff, Rng};
 use jetsink_config::Settings;
 use jetsink_delivery::SourceError;
@@ -19,9 +20,10 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info, warn};
 
-use super::backfill::Backfill;
+use super::backfill::{Backfill, LoadCount};
 use super::bind_failure::BindFailures;
 use super::binder::{Binder, NewBinding};
+use super::expired_keys::ExpiredKeys;
 use super::interest_watch::InterestWatch;
 use super::lost_interest::LostInterest;
 use super::state::{PipelineError, State};
@@ -235,7 +237,13 @@ impl BindingLoop<'_> {
             Some(Ok(None)) => {
                 // The range can be empty because its messages have expired.
                 let mut watch = self.stream_watch(consumer);
-                let reading = Box::pin(watch.read_before_first_pull(self.binder.sink()));
+                let expired_keys = self.expired_keys(consumer);
+                let reading = Box::pin(async {
+                    watch.read_before_first_pull(&**self.binder.sink()).await;
+                    if let Some(mut expired_keys) = expired_keys {
+                        expired_keys.look().await;
+                    }
+                });
                 if self.stop.run_until_cancelled(reading).await.is_some() {
                     backfill.note_end(BackfillEnd::Settled, 0);
                 }
@@ -247,6 +255,11 @@ impl BindingLoop<'_> {
             unfinished: 0,
             has_lost_nothing: true,
         }))
+    }
+
+    fn expired_keys(&self, consumer: &BoundConsumer) -> Option<ExpiredKeys> {
+        let sink = self.binder.sink();
+        ExpiredKeys::new(consumer, sink, self.settings, self.health, self.backfill)
     }
 
     fn stream_watch(&self, consumer: &BoundConsumer) -> StreamWatch {
@@ -277,7 +290,7 @@ impl BindingLoop<'_> {
                 biased;
                 () = self.stop.cancelled() => return self.stop_unbound().await,
                 error = self.runner.work_unbound() => return Err(error),
-                () = watch.read_before_first_pull(self.binder.sink()) => {}
+                () = watch.read_before_first_pull(&**self.binder.sink()) => {}
             }
         }
         info!(
@@ -318,11 +331,31 @@ impl BindingLoop<'_> {
         }
         let stop_notes = reads_stream
             .then(|| Arc::new(DurableStopNotes::new(&consumer, &self.settings.consumer)) as _);
+        let expired_keys = self.expired_keys(&consumer);
+        let load = match self.backfill {
+            Some(backfill) => {
+                Box::pin(LoadCount::begin(&consumer, self.binder.sink(), backfill)).await
+            }
+            None => None,
+        };
         self.binder.note_bound(consumer);
         self.runner.bind(binding, pull_bytes, stop_notes);
         if self.backfill.is_some() {
-            Box::pin(self.run_backfill(watch)).await
+            let ended = Box::pin(self.run_backfill(watch)).await?;
+            if self.runner.backfill_end() == Some(BackfillEnd::Settled) {
+                let finishing = Box::pin(async {
+                    if let Some(mut expired_keys) = expired_keys {
+                        expired_keys.look().await;
+                    }
+                    OptionFuture::from(load.map(LoadCount::end)).await;
+                });
+                self.stop.run_until_cancelled(finishing).await;
+            }
+            Ok(ended)
         } else {
+            if let Some(expired_keys) = expired_keys {
+                tasks.spawn(Box::pin(expired_keys.run()));
+            }
             if reads_stream {
                 tasks.spawn(Box::pin(async move { match watch.run().await {} }));
             }

@@ -18,7 +18,7 @@ use super::backfill::Backfill;
 use super::bind_failure::BindFailures;
 use super::binder::{CLOSE_TIMEOUT, connect, observer};
 use super::changes::{LedgerAudit, RecordKeeper, Refusal, Verdict};
-use super::open_sink::{SinkFailures, report_refusal};
+use super::open_sink::{MAX_OPEN_DELAY, SinkFailures, report_refusal};
 use super::state::PipelineError;
 
 const MAX_DELAY: Duration = Duration::from_secs(10);
@@ -82,6 +82,7 @@ impl Clearance<'_> {
         let mut last_hold = None;
         let mut failures = 0u32;
         loop {
+            let mut max_delay = MAX_DELAY;
             match Box::pin(self.review(&mut connection)).await {
                 Ok(Verdict::Start {
                     expects_new_destination,
@@ -107,6 +108,7 @@ impl Clearance<'_> {
                     last_hold = Some(refusal);
                 }
                 Ok(Verdict::Wait(failure)) => {
+                    max_delay = MAX_OPEN_DELAY;
                     let reported = sink_failures.report(failure);
                     reported.map_err(|error| report_refusal(self.health, &error))?;
                 }
@@ -122,7 +124,7 @@ impl Clearance<'_> {
             }
             failures = failures.saturating_add(1);
             tokio::select! {
-                () = sleep(backoff.delay(failures, &mut rng)) => {}
+                () = sleep(backoff.delay(failures, &mut rng).min(max_delay)) => {}
                 Ok(()) = reloads.changed() => {}
             }
         }

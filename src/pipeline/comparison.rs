@@ -7,12 +7,13 @@ use std::time::Duration;
 use jetsink_base::activity::QuietSleep;
 use jetsink_base::clock::{Clock as _, SystemClock, Timestamp};
 use jetsink_delivery::{Sink, SinkNotice};
-use jetsink_diagnostics::{Code, Finding, Level, Warning};
+use jetsink_diagnostics::{Code, Finding, Level, NotReady, Warning};
 use jetsink_jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds};
 use jetsink_jetstream::preflight::{new_destination, wrong_transform};
-use jetsink_nats::BoundConsumer;
+use jetsink_nats::{BoundConsumer, Connection};
 use jetsink_telemetry::{Health, Metrics, Role};
 use parking_lot::Mutex;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::backfill::Backfill;
@@ -20,6 +21,8 @@ use super::changes::RecordKeeper;
 
 /// How often the sink is asked for its notices.
 const NOTICE_INTERVAL: Duration = Duration::from_secs(1);
+/// How often the destination of a sink that is down is looked for. A migration can swap tables meanwhile.
+const LOSS_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The comparison of one pipeline, over all its bindings.
 #[derive(Debug)]
@@ -124,14 +127,24 @@ impl Comparison {
         is_lasting
     }
 
-    /// Reports the notices of the sink until it is dropped.
-    pub(super) async fn follow_sink(self: Arc<Self>, sink: Arc<dyn Sink>) {
+    /// Reports the notices of the sink until it is dropped, and begins a hold if the sink is down because
+    /// its destination is gone.
+    pub(super) async fn follow_sink(self: Arc<Self>, sink: Arc<dyn Sink>, connection: Connection) {
+        let mut down_since = None;
         loop {
             self.health
                 .activity()
                 .sleep(NOTICE_INTERVAL, QuietSleep::PollInterval)
                 .await;
             self.report_notices(sink.take_notices());
+            if !self.health.has_reason(NotReady::SinkDown) {
+                down_since = None;
+            } else if down_since.get_or_insert_with(Instant::now).elapsed() >= LOSS_CHECK_INTERVAL {
+                if Box::pin(self.record.has_lost_destination(&connection)).await {
+                    self.hold.cancel();
+                }
+                down_since = None;
+            }
         }
     }
 

@@ -14,6 +14,7 @@
 //! | `comparison.rs` | compares stream, durable and sink at each bind and afterwards, and turns the sink's notices into warnings |
 //! | `changes/` | finds what a start or a reload would lose, repeat or expose, and keeps the pipeline's record |
 //! | `loops.rs` | refuses a sink whose messages would return to the source stream |
+//! | `expired_keys.rs` | lets the mirror of a bucket delete the keys whose markers it has missed |
 //! | `quiet.rs` | the slower pace of a pipeline that has nothing to do |
 //! | `watcher.rs` | warns of a watched durable that is absent, and of a filling account |
 //! | `lost_interest.rs` | warns of an interest stream whose durable was deleted, and is not replaced |
@@ -31,6 +32,7 @@ mod clearance;
 mod comparison;
 mod creation;
 mod deletes;
+mod expired_keys;
 mod interest_watch;
 mod loops;
 mod lost_interest;

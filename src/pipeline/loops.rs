@@ -15,7 +15,7 @@ use jetsink_sinks_contract::CopyRoute;
 use jetsink_sinks_contract::abilities::MqttSessions;
 use tokio::time::timeout;
 
-use super::changes::{Harm, HarmKind, Refusal};
+use super::changes::{Harm, HarmKind, Refusal, Scope};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -48,7 +48,7 @@ pub async fn review_loops(
 fn copy_loop(settings: &Settings, seen: String) -> Harm {
     Harm {
         kind: HarmKind::CopyLoop,
-        mark: String::new(),
+        scope: Scope::Lasting,
         seen,
         remedy: format!(
             "name another server in sink.{}.servers, or exclude the subjects of the copies with \
@@ -125,7 +125,7 @@ fn describe_gateway(settings: &Settings, captured: &[SubjectPattern]) -> Harm {
     );
     Harm {
         kind: HarmKind::GatewayLoop,
-        mark: String::new(),
+        scope: Scope::Lasting,
         seen,
         remedy,
     }

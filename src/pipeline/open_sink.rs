@@ -23,6 +23,9 @@ use super::backfill::Backfill;
 use super::setup_problem::SetupProblem;
 use super::state::PipelineError;
 
+/// The longest delay between two tries of a destination that is down.
+pub(super) const MAX_OPEN_DELAY: Duration = Duration::from_secs(2);
+
 /// The longest delay while a partition's sink is locked. When a stand-in daemon releases the lock,
 /// the partition's usual daemon must get it before the next stand-in does.
 const PARTITION_LOCK_RETRY_DELAY: Duration = Duration::from_millis(250);
@@ -57,7 +60,7 @@ pub async fn open_sink(
     let sink = sink_of(settings);
     let source = source_of(settings);
     let backoff = Backoff {
-        max: Duration::from_secs(2),
+        max: MAX_OPEN_DELAY,
         ..Backoff::default()
     };
     let mut rng = Rng::random();

@@ -1,8 +1,7 @@
 //! Finds the sink that an address of `--to` names.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use jetsink_base::input::expand_home;
 use jetsink_base::value::{InvalidValue, Url};
 use jetsink_sinks_contract::{Address, Destination, Forms};
 use jetsink_sinks_kit::disk;
@@ -98,15 +97,6 @@ pub fn holds_objects(address: &Address<'_>) -> bool {
     address
         .as_path()
         .is_some_and(|path| disk::holds_objects(Path::new(&path)))
-}
-
-/// The path as it is written, if the address names a local one that is relative.
-pub fn relative_path(address: &Address<'_>) -> Option<PathBuf> {
-    let sinks = SinkTable::default();
-    let mut forms = sinks.shorthands().into_iter().map(|(_, sink)| sink.forms());
-    let is_local = forms.any(|forms| forms.is_local && forms.schemes.contains(&address.scheme()));
-    let path = expand_home(Path::new(address.rest()));
-    (is_local && !address.rest().contains("://") && path.is_relative()).then(|| path.into_owned())
 }
 
 /// The URL of a sink, normalized as for the name of a derived durable.

@@ -16,7 +16,7 @@ pub enum Section {
 pub struct RuleCoverage {
     pub section: Section,
     /// The subject of each rule.
-    pub subjects: Vec<SubjectPattern>,
+    subjects: Vec<SubjectPattern>,
     /// The subjects of the rules that hide or encrypt.
     protected: Vec<SubjectPattern>,
     is_inherited: bool,
@@ -62,10 +62,11 @@ impl RuleCoverage {
     }
 
     /// The reachable patterns that have a subject without a rule.
-    pub fn uncovered(&self, reach: &ReachableSubjects) -> Vec<String> {
+    pub fn uncovered(&self, reach: &ReachableSubjects) -> Vec<SubjectPattern> {
         let patterns = reach.patterns().into_iter();
-        let uncovered = patterns.filter(|pattern| !self.covers_all(pattern));
-        uncovered.map(|pattern| pattern.to_string()).collect()
+        patterns
+            .filter(|pattern| !self.covers_all(pattern))
+            .collect()
     }
 
     /// Several rules can share the work, as `a.*` and `a.*.>` do for `a.>`.

@@ -32,6 +32,24 @@ impl Url {
     pub const fn is_not_set(&self) -> bool {
         self.0.is_empty()
     }
+
+    /// The scheme, the host and the port, as in `https://example.com:8443`. `None` if they cannot be
+    /// told from a secret.
+    pub fn origin(&self) -> Option<String> {
+        let address = Shown::of(&self.0)?.address;
+        Some(format!("{}://{address}", self.scheme()?))
+    }
+
+    /// The path without its first slash. `None` if it can have a secret.
+    pub fn shown_path(&self) -> Option<&str> {
+        Some(Shown::of(&self.0)?.path).filter(|path| *path != REDACTED)
+    }
+
+    fn scheme(&self) -> Option<&str> {
+        let (scheme, _) = self.0.split_once("://")?;
+        let is_name = scheme.chars().all(|letter| letter.is_ascii_alphanumeric());
+        (is_name && scheme.len() < 16).then_some(scheme)
+    }
 }
 
 impl From<String> for Url {
@@ -139,14 +157,7 @@ impl fmt::Display for Url {
         if self.0.starts_with("sqlite:") && !self.0.contains(['@', '?']) {
             return formatter.write_str(&self.0);
         }
-        let is_name = |scheme: &str| {
-            scheme.len() < 16 && scheme.chars().all(|letter| letter.is_ascii_alphanumeric())
-        };
-        let Some((scheme, _)) = self
-            .0
-            .split_once("://")
-            .filter(|(scheme, _)| is_name(scheme))
-        else {
+        let Some(scheme) = self.scheme() else {
             return formatter.write_str(REDACTED);
         };
         write!(formatter, "{scheme}://")?;

@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use jetsink_base::text::{counted, on_one_line};
 use jetsink_config::Settings;
+use jetsink_operations::audit::find_lost_commits;
 use jetsink_operations::audit::{AuditError, AuditRequest, FillPlan, FillReport};
-use jetsink_pipeline::changes::check_writer;
+use jetsink_pipeline::changes::{Writer, check_writer};
 use jetsink_sinks_contract::sql::catalog::{ColumnFallback, ExistingTable};
 
 use super::{Arguments, CLOSE_TIMEOUT, CommandError};
@@ -25,7 +26,12 @@ pub(super) async fn run(
     let report = async {
         let columns = &arguments.fill;
         let plan = FillPlan::new(&connection, &settings, request, columns, &progress).await?;
-        Box::pin(check_writer(&connection, &settings)).await?;
+        Box::pin(check_writer(
+            &connection,
+            &settings,
+            Writer::Other(find_lost_commits),
+        ))
+        .await?;
         let table = settings.sink.existing_table().await;
         note_defaults(table.unwrap_or_default().as_ref(), columns);
         let (first, last) = plan.sequences();

@@ -22,7 +22,7 @@ use jetsink_operations::arguments::parse_range;
 use jetsink_operations::audit::{
     AuditError, AuditReport, AuditRequest, Auditor, OtherDaemons, SinkReaders,
 };
-use jetsink_pipeline::changes::{Refusal, check_writer};
+use jetsink_pipeline::changes::{Refusal, Writer, check_writer};
 use jetsink_sinks_contract::ReadBackError;
 
 use self::print::Printer;
@@ -245,7 +245,7 @@ async fn audit(
             .await?;
         if plan.writable() > 0 {
             columns::compare(&settings, arguments.flags.stream().is_some()).await?;
-            Box::pin(check_writer(&connection, &settings)).await?;
+            Box::pin(check_writer(&connection, &settings, Writer::Repair)).await?;
             let risks = settings.sink.abilities().sql.map(|sql| sql.repair_risks());
             for risk in OptionFuture::from(risks).await.unwrap_or_default() {
                 to_stderr(&format!("warning: {}\n", on_one_line(&risk)));

@@ -450,6 +450,13 @@ async fn inspect_server(
         }
         findings.extend(refusals);
     }
+    let streams = facts.stream.found().zip(facts.dead_letters.stream.found());
+    if let Some((source, _)) = streams.filter(|(_, letters)| letters.config.is_in_memory())
+        && let Err(refusal) = changes::check_letters_in_memory(&settings, &source.config)
+    {
+        findings.retain(|finding| finding.code != refusal.code());
+        findings.extend(refusal.findings());
+    }
     let is_work_queue = facts
         .stream
         .found()

@@ -11,6 +11,7 @@ use jetsink_message::envelope::SourceNames;
 use jetsink_message::proposal::column::ProposedColumn;
 use jetsink_nats::{NatsError, has_client};
 use jetsink_operations::arguments::ColumnFlag;
+use jetsink_operations::audit::find_lost_commits;
 use jetsink_operations::audit::{AuditError, AuditRequest, FillPlan, FillReport};
 use jetsink_operations::setup::columns::{AdditionError, AdditionPlan, ColumnProposer};
 use jetsink_pipeline::changes;
@@ -70,7 +71,8 @@ pub(crate) fn refuse_changes(
     extended: &Settings,
 ) -> Result<(), ExitCode> {
     let review = server.run(extended, async |connection| {
-        Box::pin(changes::check_writer(connection, extended)).await
+        let writer = changes::Writer::Other(find_lost_commits);
+        Box::pin(changes::check_writer(connection, extended, writer)).await
     })?;
     review.map_err(|refusal| fail(EXIT_CONFIG, &refusal.to_string()))
 }

@@ -230,8 +230,7 @@ async fn show(
     Ok(printer.finish())
 }
 
-/// Records the pipeline in its durables. If that fails, the earlier record stays, and the tokens that
-/// have accepted its losses stay valid.
+/// Records the pipeline in its durables. If that fails, the earlier record stays.
 async fn record(connection: &Connection, durables: &[Durable]) {
     for Durable { settings, .. } in durables {
         let _left_to_run = Box::pin(changes::record(connection, settings)).await;

@@ -265,7 +265,6 @@ impl CommandLine {
         }
         FlagOrigin {
             derives_durable: draft.is_durable_derived,
-            relative_path: draft.relative_path.clone(),
             init: init.to_string(),
             file,
             instruction: self.instruction(),

@@ -54,7 +54,6 @@ impl PipelineFlags {
             subjects,
             start: self.since.map(Start::Time).or(from_sequence),
             sink: Some((sink, destination)),
-            relative_path: shorthand::relative_path(&address),
             format: self.format.clone(),
             ..self.without_sink(stream, &durable, assignments)
         })
@@ -85,7 +84,6 @@ impl PipelineFlags {
             is_backfill: false,
             may_lack_columns: false,
             sink: None,
-            relative_path: None,
             format: None,
             dead_letter: self.dead_letter.clone().unwrap_or_else(usual),
             admin: self.admin.clone(),

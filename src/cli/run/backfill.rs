@@ -90,6 +90,7 @@ pub(super) fn run(
         report.totals,
         display.elapsed()
     )];
+    lines.extend(backfill.describe_load());
     lines.extend(describe_losses(&report));
     lines.extend(report.totals.remark());
     match (why_incomplete(&backfill, has_file), report.last) {

@@ -216,8 +216,12 @@ fn summarize(backfill: &Backfill, failure: Option<&PipelineFailure>) -> Pipeline
         (None, None) if report.has_given_up => format!("gave up on its sink: {totals}"),
         (None, None) => format!("{}: {totals}", state(true, report.lost)),
     };
-    for loss in describe_losses(&report) {
-        text = format!("{}. {loss}", text.trim_end_matches('.'));
+    for sentence in backfill
+        .describe_load()
+        .into_iter()
+        .chain(describe_losses(&report))
+    {
+        text = format!("{}. {sentence}", text.trim_end_matches('.'));
     }
     let code = failure.map_or_else(|| u8::from(!has_succeeded(&report)), |failure| failure.code);
     PipelineSummary { code, text }

@@ -16,7 +16,7 @@ use crate::{EXIT_CONFIG, EXIT_UNAVAILABLE, fail, heading, output, with_connectio
 #[derive(Clone, Copy, Debug, Args)]
 pub(super) struct LoadFlag {
     /// Store the messages again, as after a table was dropped: move the durable back to its start, or to
-    /// --since or --from-sequence, and run a backfill. It deletes none of your data
+    /// --since or --from-sequence, and run a backfill. It also works on a first run, and deletes none of your data
     #[arg(long, help_heading = heading::BACKFILL)]
     pub(super) load_again: bool,
 }
@@ -32,7 +32,7 @@ pub(super) fn prepare(settings: &Settings, start: Option<DurableStart>) -> Resul
     Ok(())
 }
 
-/// Moves no durable unless each of them may move. A pipeline that has never run needs no load.
+/// Moves no durable unless each of them may move.
 pub(super) fn prepare_directory(
     directory: &ConfigDirectory,
     start: Option<&DurableStart>,
@@ -45,7 +45,6 @@ pub(super) fn prepare_directory(
         }
         match find(settings, start.cloned())? {
             Ok(plan) => plans.push((name, settings, plan)),
-            Err(LoadError::NoDurable(_)) => {}
             Err(error) => {
                 output::to_stderr(&format!(
                     "Pipeline {} cannot be loaded again, so none is. To load a single one, name its file with -c.\n",
@@ -81,7 +80,7 @@ fn begin(plan: LoadPlan, settings: &Settings, label: &str) -> Result<(), ExitCod
     Ok(())
 }
 
-pub(super) fn report(error: &LoadError) -> ExitCode {
+fn report(error: &LoadError) -> ExitCode {
     let is_outage = matches!(
         error,
         LoadError::Interrupted(_) | LoadError::Sink(OpenError::Down(_))

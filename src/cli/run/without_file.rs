@@ -120,10 +120,7 @@ fn describe_durable(settings: &Settings, survey: &Survey) -> String {
     if let Some(input) = kind.command().and_then(|command| command.input)
         && survey.durable.is_none()
     {
-        text.push_str(&format!(
-            "If you change the command line, pass --durable {}, or the whole stream runs again.\n{input}\n",
-            shell_word(durable)
-        ));
+        text.push_str(&format!("{input}\n"));
     }
     if let Some(advice) = settings
         .sink

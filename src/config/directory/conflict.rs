@@ -82,7 +82,7 @@ fn shared_destination(ours: &Settings, theirs: &Settings) -> Option<Shared> {
 }
 
 /// Two new durables start at once, so neither would find the other's objects. Whoever names a start
-/// or has the token continues one pipeline with the other.
+/// or accepts `other_format` continues one pipeline with the other.
 fn shared_objects(ours: &Settings, theirs: &Settings) -> Option<Shared> {
     if !mixes_objects(ours, theirs) {
         return None;
@@ -101,7 +101,7 @@ fn shared_objects(ours: &Settings, theirs: &Settings) -> Option<Shared> {
             || consumer
                 .accept
                 .iter()
-                .any(|token| token.starts_with("other_format:"))
+                .any(|entry| entry.split(':').next() == Some("other_format"))
     };
     let is_meant = is_successor(ours) || is_successor(theirs);
     (has_other_format && !is_meant).then(|| {

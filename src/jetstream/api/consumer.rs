@@ -193,6 +193,12 @@ pub const LOAD_END_KEY: &str = "jetsink.load_end";
 pub const REPLACED_KEY: &str = "jetsink.replaced";
 /// The name of the consumer with which a redrive locks a dead-letter stream. It reads nothing.
 pub const REDRIVE_LOCK: &str = "jetsink_redrive_lock";
+
+/// The consumer that has a durable's configuration while a load replaces that durable. Servers can
+/// have one of this name, so it must not change.
+pub fn spare_name(durable: &str) -> String {
+    format!("{durable}-jetsink-spare")
+}
 /// The ack wait of the advisory durable. jetsink sends in-progress every third of it.
 pub const ADVISORIES_ACK_WAIT: Duration = Duration::from_secs(30);
 

@@ -13,6 +13,7 @@ pub use account::AccountInfo;
 pub use consumer::{
     ADVISORIES_ACK_WAIT, ADVISORIES_DESCRIPTION, DurableStart, FIRST_START_KEY, LOAD_END_KEY,
     PIPELINE_DESCRIPTION, RECORD_KEY, REDRIVE_LOCK, REPLACED_KEY, REPORTED_LOSS_KEY, STOP_NOTE_KEY,
+    spare_name,
 };
 pub use consumer::{ConsumerConfig, ConsumerInfo, SequenceInfo, WholeConsumer};
 pub use response::{ConsumerList, Failure, PubAck, StreamNames, StreamSnapshot};

@@ -239,7 +239,11 @@ impl StreamConfig {
     }
 
     pub fn deletes_settled_from_disk(&self) -> bool {
-        !self.keeps_what_is_settled() && self.storage != "memory"
+        !self.keeps_what_is_settled() && !self.is_in_memory()
+    }
+
+    pub fn is_in_memory(&self) -> bool {
+        self.storage == "memory"
     }
 
     /// Whether a command may add a consumer for a while. A work queue refuses a further consumer,

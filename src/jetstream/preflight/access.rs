@@ -3,7 +3,7 @@
 use jetsink_base::closed_set;
 
 use super::plan::Plan;
-use crate::api::REDRIVE_LOCK;
+use crate::api::{REDRIVE_LOCK, spare_name};
 
 /// What a permission is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -14,6 +14,8 @@ pub enum Access {
     Ack(Resource),
     /// The same with the longer subject, which has a domain and an account.
     LongAck(Resource),
+    /// A request about the consumer that stands in for the durable during a load.
+    Spare(Operation),
     /// The publishing of dead letters.
     Letters,
     /// The record of a discarded dead letter.
@@ -84,6 +86,13 @@ impl Access {
     /// has no such resource, or gives the subject itself.
     pub(super) fn subject(self, plan: &Plan) -> Option<String> {
         let tokens = match self {
+            Self::Spare(operation) => {
+                let (api, operation, stream) = (&plan.api, operation.as_str(), &plan.stream);
+                return Some(format!(
+                    "{api}.{operation}.{stream}.{}",
+                    spare_name(&plan.durable)
+                ));
+            }
             Self::Api(operation, resource) => [
                 vec![plan.api.as_str(), operation.as_str()],
                 resource.names(plan)?,

@@ -4,7 +4,7 @@ use jetsink_base::closed_set;
 use jetsink_diagnostics::{Code, Finding};
 
 use self::RowNeed::{FeedsWatcher, Informs, Required, TellsMore};
-use super::access::Access::{self, Ack, Api, Configured, Discard, Inbox, Letters, LongAck};
+use super::access::Access::{self, Ack, Api, Configured, Discard, Inbox, Letters, LongAck, Spare};
 use super::access::Operation::{
     AccountInfo, ConsumerCreate, ConsumerDelete, ConsumerInfo, ConsumerList, DirectGet,
     MessageDelete, MessageGet, Pull, Reset, StreamCreate, StreamInfo, StreamNames, Unpin,
@@ -43,6 +43,8 @@ closed_set! {
     pub enum For {
         /// `jetsink run`.
         Daemon = "daemon",
+        /// `jetsink run --load-again`.
+        Load = "load",
         /// `jetsink dlq`.
         DeadLetters = "dlq",
         /// `jetsink check --connect`, with the daemon's own credentials.
@@ -167,6 +169,19 @@ const OVER_A_LEAF: &str = "to read stored messages over a leaf link";
 const DISCARDS: &str = "to record discards for audits; omit for read-only users";
 
 const LOCK: &str = "to keep two redrives from overlapping; omit for read-only users";
+
+const REPLACEMENT: &str = "to replace the durable";
+
+/// A load needs these besides those of the daemon.
+const LOAD: &[Row] = &[
+    (Required, Api(StreamInfo, Source), "to read the stream"),
+    (Required, Api(MessageGet, Source), "to read the stream"),
+    (Required, Api(ConsumerCreate, Durable), REPLACEMENT),
+    (Required, Api(ConsumerDelete, Durable), REPLACEMENT),
+    (Required, Spare(ConsumerInfo), REPLACEMENT),
+    (Required, Spare(ConsumerCreate), REPLACEMENT),
+    (Required, Spare(ConsumerDelete), REPLACEMENT),
+];
 
 const CONSUMER: &[Row] = &[
     (
@@ -295,7 +310,7 @@ const AUDIT: &[Row] = &[
 pub fn needed(plan: &Plan, command: For) -> Vec<Permission> {
     let (rows, subjects, purpose): (_, &[String], _) = match command {
         // The daemon reads the same at its start as the check.
-        For::Daemon | For::Check => (
+        For::Daemon | For::Check | For::Load => (
             DAEMON,
             &plan.sink_subjects,
             "to publish the sink's messages",
@@ -310,8 +325,9 @@ pub fn needed(plan: &Plan, command: For) -> Vec<Permission> {
         For::Consumer => (CONSUMER, &[], ""),
         For::Audit => (AUDIT, &[], ""),
     };
-    let rows = rows
-        .iter()
+    let of_load = LOAD.iter().filter(|_| command == For::Load);
+    let rows = of_load
+        .chain(rows)
         .filter(|(_, access, _)| is_used(*access, plan, command));
     let rows = rows.filter_map(|(need, access, purpose)| {
         let need = match need {
@@ -466,7 +482,7 @@ fn expects_no_response(facts: &Facts, access: Access) -> bool {
         Api(Pull | Reset, durable) | Ack(durable) | LongAck(durable) => {
             durable != Durable || facts.durable == FetchResult::Missing
         }
-        Api(..) | Letters | Discard | Configured | Inbox => false,
+        Api(..) | Spare(_) | Letters | Discard | Configured | Inbox => false,
     };
     is_silent || facts.without_jetstream.is_some()
 }

@@ -95,6 +95,11 @@ impl NatsPublisher {
         }
     }
 
+    /// Whether the dead-letter stream was in memory when it was last verified.
+    pub fn is_in_memory(&self) -> bool {
+        self.stream.read().is_in_memory
+    }
+
     /// Verifies the dead-letter stream, unless that was done on this connection and no publish has
     /// failed since. Logs what is new.
     ///

@@ -31,6 +31,7 @@ pub(super) struct DeadLetterStream {
     pub(super) limits: Option<String>,
     /// The number of its messages and its last sequence, if the server says them.
     pub(super) contents: Option<(u64, u64)>,
+    pub(super) is_in_memory: bool,
     /// Warnings for the operator.
     pub(super) warnings: Vec<String>,
     /// Whether it accepts dead letters now.
@@ -176,6 +177,7 @@ impl NatsPublisher {
                 .ok()
                 .filter(|limit| *limit > 0),
             limits: Some(limits_in_words(&info.config)),
+            is_in_memory: info.config.is_in_memory(),
             warnings,
             availability,
         })

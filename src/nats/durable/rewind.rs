@@ -8,7 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use jetsink_jetstream::api::{
     ConsumerInfo, DurableStart, FIRST_START_KEY, LOAD_END_KEY, REPLACED_KEY, STOP_NOTE_KEY,
-    StreamInfo, WholeConsumer,
+    StreamInfo, WholeConsumer, spare_name,
 };
 use roaring::RoaringTreemap;
 use serde_json::{Map, Value, json};
@@ -50,11 +50,6 @@ impl Successor {
         self.replaced.serialize_into(&mut bytes).ok()?;
         (!self.replaced.is_empty()).then(|| STANDARD.encode(bytes))
     }
-}
-
-/// Servers can have a spare of this name, so it must not change.
-pub fn spare_name(durable: &str) -> String {
-    format!("{durable}-jetsink-spare")
 }
 
 impl<'a> Spare<'a> {

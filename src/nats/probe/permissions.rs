@@ -184,7 +184,9 @@ fn probes(plan: &Plan, permission: &Permission) -> Vec<Probe> {
             _,
         ) => plain(subject, ""),
         // The server refuses a malformed payload before it does anything.
-        Access::Api(..) | Access::Configured | Access::Discard => plain(subject, "{"),
+        Access::Api(..) | Access::Spare(_) | Access::Configured | Access::Discard => {
+            plain(subject, "{")
+        }
     }
 }
 

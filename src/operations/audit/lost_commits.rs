@@ -17,7 +17,7 @@ use jetsink_delivery::BoxFuture;
 use jetsink_diagnostics::{LEDGER_BEHIND, advise_on_lost_commits, advise_on_unexplained_gap};
 use jetsink_jetstream::api::{ConsumerInfo, StreamInfo};
 use jetsink_nats::Connection;
-use jetsink_pipeline::changes::{Harm, HarmKind};
+use jetsink_pipeline::changes::{Harm, HarmKind, Scope};
 use jetsink_sinks_contract::{ReadBackError, ReadScope};
 use tokio::time::timeout;
 use tracing::{debug, info};
@@ -105,7 +105,7 @@ async fn search(
             );
             let harm = |remedy| Harm {
                 kind: HarmKind::LedgerBehind,
-                mark: newest.to_string(),
+                scope: Scope::sequence(last),
                 seen: LEDGER_BEHIND.to_owned(),
                 remedy,
             };

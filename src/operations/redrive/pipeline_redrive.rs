@@ -15,7 +15,7 @@ use jetsink_dead_letter::{Recovered, Summary};
 use jetsink_delivery::Rejection;
 use jetsink_message::envelope::{Envelope, Identity, SourceNames, is_command};
 use jetsink_nats::{NatsError, replayed};
-use jetsink_pipeline::changes::check_writer;
+use jetsink_pipeline::changes::{Writer, check_writer};
 use jetsink_runner::{Added, Flushed};
 use jetsink_sinks_contract::DestinationKind;
 use jetsink_stages::Gate;
@@ -24,6 +24,7 @@ use super::last_check::{LastCheck, max_batched, max_overwriting};
 use super::overwrites::OverwriteVerdict;
 use super::pass::{PendingLetter, RedrivePass, RedrivenLetter};
 use super::{Prediction, RedriveDestination, skips};
+use crate::audit::find_lost_commits;
 use crate::dead_letters::letter::FoundLetter;
 use crate::dead_letters::original::{OriginalFinder, original_in_letter};
 use crate::dead_letters::pipelines::KnownPipeline;
@@ -461,7 +462,12 @@ async fn open(session: &DlqSession, pipeline: &KnownPipeline) -> Result<OpenRepl
     let gate =
         Gate::open(settings.gate.clone()).map_err(|error| DlqError::refused(chain(&error)))?;
     // Opening a sink can create its directory or its table.
-    let review = Box::pin(check_writer(&session.connection, settings)).await;
+    let review = Box::pin(check_writer(
+        &session.connection,
+        settings,
+        Writer::Other(find_lost_commits),
+    ))
+    .await;
     review.map_err(NatsError::from)?;
     let opened = OpenReplay::open(
         &session.connection,

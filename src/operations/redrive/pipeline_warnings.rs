@@ -7,9 +7,10 @@ use std::time::Duration;
 use jetsink_base::text::on_one_line;
 use jetsink_dead_letter::Summary;
 use jetsink_nats::{FactsReader, NatsError};
-use jetsink_pipeline::changes::{PipelineRecord, check_writer};
+use jetsink_pipeline::changes::{PipelineRecord, Writer, check_writer};
 use jetsink_sinks_contract::{LateMessageRisk, LateWrite};
 
+use crate::audit::find_lost_commits;
 use crate::dead_letters::session::DlqSession;
 use crate::replay::{describe_late_messages, order_warning};
 
@@ -62,7 +63,12 @@ impl PipelineWarnings {
             session.reporter.warn(&warning);
         }
         if self.is_through_pipeline {
-            Box::pin(check_writer(&session.connection, pipeline.settings())).await?;
+            Box::pin(check_writer(
+                &session.connection,
+                pipeline.settings(),
+                Writer::Other(find_lost_commits),
+            ))
+            .await?;
         }
         Ok(())
     }

@@ -12,7 +12,7 @@ use jetsink_base::text::counted;
 use jetsink_config::Settings;
 use jetsink_delivery::{Rejected, StreamAge};
 use jetsink_nats::{Connection, NatsError, replayed};
-use jetsink_pipeline::changes::{Harm, HarmKind, Refusal, check_writer};
+use jetsink_pipeline::changes::{Harm, HarmKind, Refusal, Writer, check_writer, hidden_scope};
 use jetsink_runner::{Added, Replay};
 use jetsink_sinks_contract::ReadBackError;
 use jetsink_stages::authenticity::Authenticity;
@@ -26,6 +26,7 @@ use super::keyed::{self, ArchivedStream, KeyedTableState};
 use super::scan::{DestinationRequirements, scan};
 use super::spooled::{IS_ENCRYPTED, IS_TRANSFORMED, MAY_BE_TRANSFORMED};
 use super::{RestoreError, RestoreObstacle, RestoreSource, RestoreSummary, as_u64};
+use crate::audit::find_lost_commits;
 use crate::pacer::Pacer;
 use crate::progress::{PhaseGuard, ProgressReporter};
 use crate::replay::{OpenReplay, ReplayPurpose, order_warning};
@@ -71,12 +72,13 @@ pub struct RestoreCounts {
 
 /// A transformed message passes no transform again, and its record does not say what that transform hid.
 fn refuse_skipped_masks(settings: &Settings) -> Result<(), NatsError> {
-    if Protection::of(&settings.gate).values().hidden.is_empty() {
+    let protected = Protection::of(&settings.gate).values();
+    if protected.hidden.is_empty() {
         return Ok(());
     }
     let harm = Harm {
         kind: HarmKind::MaskSkipped,
-        mark: String::new(),
+        scope: hidden_scope(&protected),
         seen: "the archive has transformed messages, to which the masks of this pipeline cannot be applied"
             .to_owned(),
         remedy: "restore an archive of unchanged messages, unless this archive's transform has hidden the same values"
@@ -113,7 +115,12 @@ impl PipelinePlan {
             .into());
         }
         let gate = Arc::new(RestoreGate::open(&settings.gate)?);
-        let review = Box::pin(check_writer(connection, whole)).await;
+        let review = Box::pin(check_writer(
+            connection,
+            whole,
+            Writer::Restore(find_lost_commits),
+        ))
+        .await;
         review.map_err(NatsError::from)?;
         let filters = whole.consumer.filter_subjects.iter();
         let filters: Vec<_> = filters

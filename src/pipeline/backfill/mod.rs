@@ -1,11 +1,13 @@
 //! A backfill: a pipeline that stops by itself when a range of the stream is settled.
 
+mod load_count;
 mod range;
 mod stream_ends;
 
 use std::sync::Arc;
 
 use jetsink_base::clock::Timestamp;
+use jetsink_base::text::counted;
 use jetsink_jetstream::api::{StreamInfo, StreamSnapshot};
 use jetsink_jetstream::watch::removed_before_first_delivery;
 use jetsink_message::envelope::Identity;
@@ -15,6 +17,8 @@ use jetsink_telemetry::{MessageTotals, Metrics};
 use parking_lot::Mutex;
 use tracing::info;
 
+pub(super) use self::load_count::LoadCount;
+use self::load_count::Loaded;
 use self::range::Range;
 pub use self::stream_ends::StreamEnds;
 
@@ -94,6 +98,7 @@ struct Shared {
     /// The certain losses. `None` unless a loss is at least possible.
     lost: Option<u64>,
     at_risk: u64,
+    loaded: Option<Loaded>,
     warnings: Vec<String>,
     hint: Option<String>,
     closed_sink: Option<String>,
@@ -139,6 +144,18 @@ impl Backfill {
             lost_in_flight: metrics.messages_lost.value(),
             at_risk: shared.at_risk,
         })
+    }
+
+    /// A sentence for the summary of a load whose sink can count its messages.
+    pub fn describe_load(&self) -> Option<String> {
+        let Loaded {
+            written,
+            were_there,
+        } = self.shared.lock().loaded?;
+        Some(format!(
+            "The load has written {}, and the destination had {were_there} already.",
+            counted(written, "message")
+        ))
     }
 
     /// Why the destination may not have what the user expects, even if the backfill is complete.

@@ -14,9 +14,10 @@ use jetsink_nats::{Connection, ConsumerSettings};
 use jetsink_sinks_contract::DestinationKind;
 use jetsink_sinks_kit::disk::is_unused;
 
+use super::acceptance::Scope;
 use super::harm::{Harm, HarmKind};
-use super::mark;
 use super::review::Review;
+use super::{Writer, mark};
 
 /// Finds out whether a ledger lacks acknowledged messages. The daemon supplies it, since audits
 /// belong to a higher layer.
@@ -30,6 +31,10 @@ pub type LedgerAudit = for<'a> fn(
 impl Review<'_> {
     /// What is gone of the destination. Each check needs what the one before it has found in place.
     pub(super) async fn lost_data(&mut self, audit: Option<LedgerAudit>) -> Option<Harm> {
+        let recorded = self.recorded();
+        if recorded.is_some_and(|recorded| !self.sees_destination_of(&recorded)) {
+            return None;
+        }
         if let Some(harm) = self.missing_disk() {
             return Some(harm);
         }
@@ -42,9 +47,23 @@ impl Review<'_> {
         audit(self.settings, self.connection, stream, durable).await
     }
 
+    pub(super) async fn hold_for(&mut self, writer: Writer) -> Option<Harm> {
+        let stream = self.stream.as_ref();
+        let can_load = stream.is_none_or(|stream| stream.config.keeps_what_is_settled());
+        match writer {
+            Writer::Repair => self.lost_data(None).await,
+            Writer::Restore(audit) if !can_load => {
+                let harm = self.lost_data(Some(audit)).await;
+                harm.filter(|harm| harm.kind != HarmKind::DestinationGone)
+            }
+            Writer::Restore(audit) | Writer::Other(audit) => self.lost_data(Some(audit)).await,
+        }
+    }
+
     /// Files that are written below a mount point are hidden as soon as the disk is there.
     pub(super) fn missing_disk(&self) -> Option<Harm> {
         let recorded = self.recorded()?.target;
+        let position = self.durable.as_ref()?.delivered.stream_seq;
         let mount = Path::new(recorded.mount.as_ref()?);
         let path = std::path::absolute(self.settings.sink_facts().kind.local_path()?).ok()?;
         // A link can lead there from a path that does not show the mount point.
@@ -53,7 +72,7 @@ impl Review<'_> {
             is_below && !is_mount_point(mount) && is_unused_path(&self.settings.sink_facts().kind);
         is_gone.then(|| Harm {
             kind: HarmKind::DiskMissing,
-            mark: recorded.moves.to_string(),
+            scope: Scope::sequence(position),
             seen: format!(
                 "nothing is mounted at {} any more, and {} has none of the stored messages",
                 on_one_line(&mount.to_string_lossy()),
@@ -63,20 +82,28 @@ impl Review<'_> {
         })
     }
 
-    async fn vanished_destination(&mut self) -> Option<Harm> {
-        let recorded = self.recorded()?.target;
-        let durable = self.durable.as_ref();
-        let begins_load =
-            durable.is_some_and(|durable| durable.load_end().is_some() && !durable.has_settled());
-        if begins_load || !self.current.target.has_filled(&recorded) {
+    /// The harm, if the sink would begin its table, index or topic again.
+    pub(super) async fn vanished_destination(&mut self) -> Option<Harm> {
+        let durable = self
+            .durable
+            .as_ref()
+            .filter(|durable| durable.has_settled())?;
+        let position = durable.delivered.stream_seq;
+        // Without a record, another program can have settled the messages of a foreign durable.
+        let recorded = self.recorded().map(|recorded| recorded.target);
+        let recorded = recorded.or(durable.config.is_of_pipeline().then(Default::default))?;
+        let has_existed = self.settings.sink.abilities().notices_loss
+            && self.current.target.continues(&recorded)
+            && (recorded.has_published || !self.settings.sink_facts().has_lasting_effects);
+        if !has_existed {
             return None;
         }
         let state = self.destination().await?;
         // One of several tables can be missing because it is new.
-        let is_gone = state.is_missing && state.is_new() && !state.only_appends;
-        is_gone.then(|| Harm {
+        let is_gone = state.is_missing && state.is_new();
+        (is_gone && self.second_destination().await.is_none()).then(|| Harm {
             kind: HarmKind::DestinationGone,
-            mark: recorded.moves.to_string(),
+            scope: Scope::sequence(position),
             seen: format!(
                 "the pipeline has written {}, which is gone, and durable {} does not deliver those messages again",
                 self.settings.sink_facts().destination,
@@ -87,6 +114,12 @@ impl Review<'_> {
                 refill_advice(self.stream.as_ref())
             ),
         })
+    }
+
+    /// The hold of a durable that is, or has been, ahead of its stream.
+    pub(super) async fn skipped_messages(&self) -> Option<Harm> {
+        let position = self.position_ahead(None).await?;
+        Some(durable_ahead(&self.settings.consumer, position))
     }
 
     /// The position at which the durable is, or has been, ahead of its stream. A stream that has grown
@@ -125,7 +158,7 @@ pub(super) fn durable_ahead(consumer: &ConsumerSettings, position: u64) -> Harm 
     } = consumer;
     Harm {
         kind: HarmKind::DurableAhead,
-        mark: position.to_string(),
+        scope: Scope::sequence(position),
         seen: format!(
             "stream {stream} has lost messages that durable {durable} had passed, so the server skips new \
              messages with sequences up to {position}"

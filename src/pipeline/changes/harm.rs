@@ -1,15 +1,15 @@
-//! What a start would harm, and the tokens with which `consumer.accept` permits it.
-//!
-//! Users keep tokens in their files, so the inputs of a token must never change.
+//! What a start would harm, and the refusal that says so.
 
 use std::fmt;
 
-use jetsink_base::text::short_digest;
-use jetsink_config::{Settings, accept_flag};
+use jetsink_config::{ConsumerSetting, Settings};
 use jetsink_diagnostics::{Code, Finding};
 use jetsink_nats::{ConsumerSettings, NatsError};
 
-const TOKEN_DIGEST_BYTES: usize = 3;
+use super::acceptance::{Scope, has_name, is_listed};
+
+/// Accepts for good that a pipeline goes on in another or a new destination.
+pub(super) const DESTINATION_ROTATES: &str = "destination_rotates";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HarmKind {
@@ -18,6 +18,7 @@ pub enum HarmKind {
     SignaturesLost,
     PolicyLost,
     SettingLost,
+    FilterLost,
     FilterChanged,
     HashKeyChanged,
     ColumnsLost,
@@ -32,6 +33,9 @@ pub enum HarmKind {
     ExpiryUnmarked,
     DeletesLost,
     DeletesAll,
+    DeletesUnmarked,
+    TableUnlogged,
+    LettersInMemory,
     TriggersFire,
     ZoneUndecided,
     TimesShifted,
@@ -54,7 +58,7 @@ pub enum HarmKind {
 }
 
 impl HarmKind {
-    /// The first part of the token, and the code of the finding.
+    /// The name in `consumer.accept`, and the code of the finding.
     const fn names(self) -> (&'static str, Code) {
         match self {
             Self::MaskLost => ("mask_lost", Code::PipelineChanged),
@@ -62,6 +66,7 @@ impl HarmKind {
             Self::SignaturesLost => ("signatures_lost", Code::PipelineChanged),
             Self::PolicyLost => ("policy_lost", Code::PipelineChanged),
             Self::SettingLost => ("setting_lost", Code::PipelineChanged),
+            Self::FilterLost => ("filter_lost", Code::PipelineChanged),
             Self::FilterChanged => ("filter_changed", Code::PipelineChanged),
             Self::HashKeyChanged => ("hash_key_changed", Code::PipelineChanged),
             Self::ColumnsLost => ("columns_lost", Code::PipelineChanged),
@@ -76,6 +81,9 @@ impl HarmKind {
             Self::ExpiryUnmarked => ("expiry_unmarked", Code::SinkTable),
             Self::DeletesLost => ("deletes_lost", Code::SinkTable),
             Self::DeletesAll => ("deletes_all", Code::CannotStart),
+            Self::DeletesUnmarked => ("deletes_unmarked", Code::SinkTable),
+            Self::TableUnlogged => ("table_unlogged", Code::SinkTable),
+            Self::LettersInMemory => ("letters_in_memory", Code::DeadLetterVolatile),
             Self::OldRowsKept => ("old_rows_kept", Code::SinkTable),
             Self::SourceTablesMixed => ("source_tables_mixed", Code::SinkTable),
             Self::Misread => ("misread", Code::CannotStart),
@@ -97,60 +105,52 @@ impl HarmKind {
             Self::DurableAhead => ("durable_ahead", Code::DurableAhead),
         }
     }
+
+    pub(super) const fn name(self) -> &'static str {
+        self.names().0
+    }
+
+    /// Whether `consumer.accept` has an entry of this kind, whatever it names.
+    pub(crate) fn is_listed_by(self, consumer: &ConsumerSettings) -> bool {
+        is_listed(self.name(), &consumer.accept)
+    }
 }
 
 /// Something that the pipeline would lose, repeat or expose.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Harm {
     pub kind: HarmKind,
-    /// Tells this harm from others of its kind. It has no path, host or moving position, so that
-    /// each machine finds the same token.
-    pub mark: String,
+    pub scope: Scope,
     pub seen: String,
     pub remedy: String,
 }
 
 impl Harm {
-    pub(super) fn token(&self, consumer: &ConsumerSettings) -> String {
-        let (name, _) = self.kind.names();
-        let durable = without_partition_number(&consumer.durable, consumer);
-        let text = [&consumer.stream, durable, name, &self.mark].join("\n");
-        format!("{name}:{}", short_digest(&text, TOKEN_DIGEST_BYTES))
-    }
-
     pub(super) fn is_accepted(&self, consumer: &ConsumerSettings) -> bool {
-        self.has_token() && consumer.accept.contains(&self.token(consumer))
-    }
-
-    /// `include_payload`, `time_zone` and `--durable` already are the ways to accept the first three.
-    fn has_token(&self) -> bool {
-        !matches!(
+        let is_move = matches!(
             self.kind,
-            HarmKind::PayloadUndecided
-                | HarmKind::ZoneUndecided
-                | HarmKind::FilterChanged
-                | HarmKind::Misread
-        )
+            HarmKind::DestinationChanged | HarmKind::DestinationGone
+        );
+        (is_move && is_listed(DESTINATION_ROTATES, &consumer.accept))
+            || (self.is_acceptable() && self.missing_entries(&consumer.accept).is_empty())
+    }
+
+    fn is_acceptable(&self) -> bool {
+        self.scope != Scope::Unacceptable
+    }
+
+    fn missing_entries(&self, accepted: &[String]) -> Vec<String> {
+        self.scope.missing_entries(self.kind.name(), accepted)
     }
 }
 
-/// The accepted tokens, and those of the `harms`.
-fn tokens(harms: &[Harm], consumer: &ConsumerSettings) -> Vec<String> {
-    let acceptable = harms.iter().filter(|harm| harm.has_token());
-    let accepted = consumer.accept.iter().cloned();
-    accepted
-        .chain(acceptable.map(|harm| harm.token(consumer)))
-        .collect()
-}
-
-/// The name that all partitions share, so that one token serves them all.
-pub(super) fn without_partition_number<'a>(
-    durable: &'a str,
-    consumer: &ConsumerSettings,
-) -> &'a str {
-    let suffix = consumer.partition.map(|number| format!("-{number}"));
-    let shared = suffix.and_then(|suffix| durable.strip_suffix(&suffix));
-    shared.unwrap_or(durable)
+/// The list that keeps the `accepted` entries, and also accepts the `harms`.
+pub(super) fn accepting(harms: &[Harm], accepted: &[String]) -> ConsumerSetting {
+    let mut entries = accepted.to_vec();
+    for harm in harms {
+        entries.extend(harm.missing_entries(&entries));
+    }
+    ConsumerSetting::Accept(entries)
 }
 
 /// The harms that the settings do not accept. There is at least one.
@@ -159,33 +159,35 @@ pub struct Refusal {
     harms: Vec<Harm>,
     /// Sentences about the messages that wait in the stream.
     notes: Vec<String>,
-    /// The setting that accepts those harms that have a token.
+    /// The setting that accepts the harms, as far as they can be accepted.
     acceptance: String,
 }
 
 impl Refusal {
     /// # Errors
-    /// `consumer.accept` lacks the token of one of the `harms`.
+    /// `consumer.accept` does not permit one of the `harms`.
     pub fn unless_accepted(mut harms: Vec<Harm>, settings: &Settings) -> Result<(), Self> {
         let consumer = &settings.consumer;
         harms.retain(|harm| !harm.is_accepted(consumer));
+        harms.dedup();
         if harms.is_empty() {
             return Ok(());
         }
         Err(Self {
-            acceptance: settings.location.accept_setting(&tokens(&harms, consumer)),
+            acceptance: settings
+                .location
+                .advice(&[accepting(&harms, &consumer.accept)]),
             harms,
             notes: Vec::new(),
         })
     }
 
-    /// Advises a flag even if the pipeline has a file, since the token is of no use afterwards. For the
-    /// same reason, it leaves out the tokens of earlier loads.
+    /// Advises a flag even if the pipeline has a file, since the entry is of no use afterwards. For the
+    /// same reason, it leaves out the entries of earlier loads.
     pub(super) fn for_one_command(mut self, settings: &Settings) -> Self {
-        let mut consumer = settings.consumer.clone();
-        let (name, _) = HarmKind::LoadRepeats.names();
-        consumer.accept.retain(|token| !token.starts_with(name));
-        self.acceptance = accept_flag(&tokens(&self.harms, &consumer));
+        let mut accepted = settings.consumer.accept.clone();
+        accepted.retain(|entry| !has_name(entry, HarmKind::LoadRepeats.name()));
+        self.acceptance = accepting(&self.harms, &accepted).as_flag();
         self
     }
 
@@ -204,11 +206,11 @@ impl Refusal {
         first.map_or(Code::PipelineChanged, |harm| harm.kind.names().1)
     }
 
-    pub(crate) fn findings(&self) -> Vec<Finding> {
+    pub fn findings(&self) -> Vec<Finding> {
         let finding = |harm: &Harm| {
             let (_, code) = harm.kind.names();
             let mut remedy = harm.remedy.clone();
-            if harm.has_token() {
+            if harm.is_acceptable() {
                 remedy = format!("{remedy}\nor accept this with: {}", self.acceptance);
             }
             Finding::refusal(code, &harm.seen, remedy)
@@ -237,7 +239,7 @@ impl fmt::Display for Refusal {
             lines.push(format!("{seen}; {remedy}{end}"));
         }
         lines.extend(self.notes.iter().cloned());
-        if self.harms.iter().any(Harm::has_token) {
+        if self.harms.iter().any(Harm::is_acceptable) {
             lines.push(format!(
                 "To go on regardless, accept this with:\n  {}",
                 self.acceptance

@@ -3,6 +3,7 @@
 use jetsink_base::text::on_one_line;
 use jetsink_sinks_contract::hazard::Hazard;
 
+use super::acceptance::Scope;
 use super::harm::{Harm, HarmKind};
 use super::review::Review;
 
@@ -20,20 +21,29 @@ impl Review<'_> {
             self.checked = None;
             found = search().await;
         }
-        let hazards = found.into_iter().flatten();
+        let mut hazards = found.unwrap_or_default();
+        if settings.sink.abilities().sql.is_some() {
+            hazards.extend(
+                self.destination()
+                    .await
+                    .into_iter()
+                    .flat_map(|state| state.hazards),
+            );
+        }
+        let hazards = hazards.into_iter();
         Vec::from_iter(hazards.map(|hazard| harm_of(hazard, settings.sink.name())))
     }
 }
 
 fn harm_of(hazard: Hazard, sink: &str) -> Harm {
-    let (kind, mark, seen, remedy) = match hazard {
+    let (kind, scope, seen, remedy) = match hazard {
         Hazard::Triggers {
             table,
             names,
             removal,
         } => (
             HarmKind::TriggersFire,
-            format!("{table}\n{}", names.join("\n")),
+            Scope::Lasting,
             format!(
                 "MySQL cannot turn off the triggers of table {table} ({}), so they would fire a second time, and the \
                  copy would differ from its source",
@@ -48,7 +58,7 @@ fn harm_of(hazard: Hazard, sink: &str) -> Harm {
             needs_utc,
         } => (
             HarmKind::ZoneUndecided,
-            String::new(),
+            Scope::Unacceptable,
             format!(
                 "the server fills column {} of table {table} with the current time, which would be in UTC for jetsink \
                  and in the time zone {zone} for other clients",
@@ -58,12 +68,35 @@ fn harm_of(hazard: Hazard, sink: &str) -> Harm {
         ),
         Hazard::ShiftedTimes { table, column } => (
             HarmKind::TimesShifted,
-            format!("{table}\n{column}"),
+            Scope::Lasting,
             format!(
                 "column {column} of table {table} has the type timestamp, so the server would take jetsink's times, which \
                  are in UTC, for local times"
             ),
             format!("set sink.{sink}.time_zone = \"+00:00\""),
+        ),
+        Hazard::Unlogged { tables, repair } => (
+            HarmKind::TableUnlogged,
+            Scope::Lasting,
+            format!(
+                "table {} is UNLOGGED, so a crash of PostgreSQL would remove the rows that jetsink has acknowledged",
+                tables.join(", ")
+            ),
+            format!("in the database, run:\n  {}", on_one_line(&repair)),
+        ),
+        Hazard::UnmarkedDeletes { table, repair } => (
+            HarmKind::DeletesUnmarked,
+            Scope::Lasting,
+            format!(
+                "table {table} has no boolean column deleted, so the row of a deleted key would look alive, with NULLs \
+                 as its values"
+            ),
+            match repair {
+                Some(sql) => format!("in the database, run:\n  {}", on_one_line(&sql)),
+                None => {
+                    "rename its column deleted, or make that a boolean without a default".to_owned()
+                }
+            },
         ),
         Hazard::OtherType {
             column,
@@ -72,7 +105,7 @@ fn harm_of(hazard: Hazard, sink: &str) -> Harm {
             object,
         } => (
             HarmKind::TypeChanged,
-            format!("{column}\n{stored}\n{configured}"),
+            Scope::name(&column),
             format!(
                 "column {column} has the type {configured}, but {stored} in the stored object {object}, so a query over \
                  old and new objects would round its values or fail"
@@ -82,7 +115,7 @@ fn harm_of(hazard: Hazard, sink: &str) -> Harm {
     };
     Harm {
         kind,
-        mark,
+        scope,
         seen: on_one_line(&seen),
         remedy,
     }

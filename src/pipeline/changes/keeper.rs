@@ -105,14 +105,12 @@ impl RecordKeeper {
         (settings, state.current.clone(), state.gaps.clone())
     }
 
-    /// Takes over what the review of the start has found. `has_moved`: a token has accepted another or an
-    /// empty destination.
-    pub(super) fn note_review(&self, review: &Review<'_>, has_moved: bool) {
+    /// Takes over what the review of the start has found. `leaves_destination`: a new destination need not
+    /// have the data of the recorded one.
+    pub(super) fn note_review(&self, review: &Review<'_>, leaves_destination: bool) {
         let mut state = self.state.lock();
         let recorded = review.recorded();
-        if let Some(recorded) = recorded.as_ref().filter(|_| has_moved) {
-            state.current.target.moves = recorded.target.moves.saturating_add(1);
-        }
+        state.current.leaves_destination |= leaves_destination;
         state.confirmed = Some(recorded.unwrap_or_else(|| state.current.clone()));
         state.at_server = match review.durable {
             Some(_) => review.holder().and_then(PipelineRecord::read),
@@ -179,7 +177,7 @@ impl RecordKeeper {
     pub(crate) fn note_reload(&self, new: &Settings) {
         let mut current = PipelineRecord::of_writer(new);
         let mut state = self.state.lock();
-        current.target.moves = state.current.target.moves;
+        current.leaves_destination = state.current.leaves_destination;
         if current != state.current {
             state.current = current;
             state.pending_since = Some(self.metrics.messages_committed.value());
@@ -275,7 +273,8 @@ impl RecordKeeper {
         let (settings, mut current, _) = self.in_effect();
         if has_stored {
             self.state.lock().confirmed = Some(current.clone());
-            current.target.note_write();
+            current.target.has_published =
+                settings.sink.abilities().notices_loss && settings.sink_facts().has_lasting_effects;
         }
         let is_at_server = self
             .state

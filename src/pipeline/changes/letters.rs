@@ -1,11 +1,14 @@
-//! What dead letters would show, although the configuration hides it. Does no I/O.
+//! What dead letters would show, although the configuration hides it, and how they would be lost.
+//! Does no I/O.
 //!
 //! A letter with the payload shows what the transform hides, and one without it can lose the only
 //! copy of a message. So neither is a default.
 
 use jetsink_config::Settings;
+use jetsink_jetstream::api::StreamConfig;
 use jetsink_stages::protection::Protection;
 
+use super::acceptance::Scope;
 use super::gaps::Gaps;
 use super::harm::{Harm, HarmKind};
 use super::losses::{clause, describe_hidden, of_dropped_rules};
@@ -19,6 +22,20 @@ pub(super) fn harms(settings: &Settings) -> Vec<Harm> {
     let dropped = dropped.filter(|dropped| dropped.section == "dead_letter");
     let harms = dropped.map(of_dropped_rules);
     harms.chain(undecided_payload(settings)).collect()
+}
+
+/// The harm of a dead-letter stream in memory. A watcher settles nothing for its letters.
+pub(super) fn in_memory(settings: &Settings, source: &StreamConfig) -> Option<Harm> {
+    (!source.is_in_memory() && !settings.consumer.watches()).then(|| Harm {
+        kind: HarmKind::LettersInMemory,
+        scope: Scope::Lasting,
+        seen: format!(
+            "the dead-letter stream is in memory, so a restart of its servers would lose the letters of messages that \
+             are settled in stream {}, which is on disk",
+            source.name
+        ),
+        remedy: "use a dead-letter stream with file storage".to_owned(),
+    })
 }
 
 fn undecided_payload(settings: &Settings) -> Option<Harm> {
@@ -39,7 +56,7 @@ fn undecided_payload(settings: &Settings) -> Option<Harm> {
     };
     Some(Harm {
         kind: HarmKind::PayloadUndecided,
-        mark: String::new(),
+        scope: Scope::Unacceptable,
         seen: clause(
             "dead letters would show what the transform hides",
             describe_hidden(&shown),
@@ -77,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pipeline_that_hides_values_must_choose_and_has_no_token() {
+    fn a_pipeline_that_hides_values_must_choose_and_cannot_accept() {
         for lines in [
             MASK.to_owned(),
             "transform.rules = [{ only = ['payload.id'] }]".to_owned(),

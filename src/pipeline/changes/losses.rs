@@ -1,19 +1,70 @@
 //! Compares a pipeline with a record, and words what the pipeline would lose. Does no I/O.
 
+use std::collections::BTreeSet;
+
 use jetsink_base::subject::SubjectPattern;
 use jetsink_base::text::{on_one_line, shell_word};
 use jetsink_config::{DroppedRules, Settings};
+use jetsink_sinks_contract::DestinationName;
 use jetsink_stages::protection::{HiddenValue, ProtectedValues, Protection};
 use jetsink_stages::watch::ReachableSubjects;
 
-use super::destination::{differ, other_directory};
+use super::acceptance::Scope;
+use super::destination::differ;
 use super::harm::{Harm, HarmKind};
 use super::record::PipelineRecord;
 
 const MAX_NAMED: usize = 10;
 
-/// Values that one pipeline protects and another does not, as a kind, a label and their names.
-type Exposure = (HarmKind, &'static str, Vec<String>);
+/// What one pipeline has and another lacks.
+struct Loss {
+    kind: HarmKind,
+    label: &'static str,
+    /// As a person reads them.
+    names: Vec<String>,
+    scope: Scope,
+}
+
+impl Loss {
+    /// A loss whose entries have the same names. Spaces would be hard to repeat.
+    fn of_names(kind: HarmKind, label: &'static str, names: Vec<String>) -> Self {
+        let scope = Scope::Names(names.iter().map(|name| compact(name)).collect());
+        Self {
+            kind,
+            label,
+            names,
+            scope,
+        }
+    }
+
+    fn of_subjects(kind: HarmKind, label: &'static str, subjects: &[SubjectPattern]) -> Self {
+        let (names, scope) = (
+            describe_subjects(subjects),
+            Scope::Subjects(subjects.to_vec()),
+        );
+        Self {
+            kind,
+            label,
+            names,
+            scope,
+        }
+    }
+
+    /// `None` if nothing is lost.
+    fn clause(&self) -> Option<String> {
+        (!self.names.is_empty()).then(|| clause(self.label, self.names.clone()))
+    }
+
+    /// `difference` is the sentence before the clause.
+    fn into_harm(self, difference: &str, remedy: &str) -> Option<Harm> {
+        Some(Harm {
+            seen: format!("{difference} ({})", self.clause()?),
+            kind: self.kind,
+            scope: self.scope,
+            remedy: remedy.to_owned(),
+        })
+    }
+}
 
 /// What the `current` pipeline would lose of its own record, wherever it writes.
 pub(super) fn of_record(
@@ -35,33 +86,44 @@ pub(super) fn of_record(
         (None, _) => "correct the configuration".to_owned(),
     };
     let mut harms = of_safeguards(recorded, current, settings, reach, &origin, &remedy);
+    let difference = format!("the pipeline differs from {origin}");
 
     // A file drops a column on purpose, but flags and proposals easily lack one.
-    let is_provisional = current.flags || settings.location.is_fresh_proposal;
-    let columns = current.lacking_columns(recorded);
-    if is_provisional && !recorded.flags && !columns.is_empty() {
-        let loss = "columns no longer written, or with another source";
-        harms.push(Harm {
-            kind: HarmKind::ColumnsLost,
-            mark: columns.join("\n"),
-            seen: difference(&origin, loss, columns),
-            remedy: file.map_or(remedy, |file| format!("use -c {}", shell_word(&file))),
-        });
+    if (current.flags || settings.location.is_fresh_proposal) && !recorded.flags {
+        let label = "columns no longer written, or with another source";
+        let loss = Loss::of_names(
+            HarmKind::ColumnsLost,
+            label,
+            current.lacking_columns(recorded),
+        );
+        let remedy = file.map_or(remedy, |file| format!("use -c {}", shell_word(&file)));
+        harms.extend(loss.into_harm(&difference, &remedy));
     }
     let unset = Vec::from_iter(&recorded.variables & &current.unset_variables);
-    if !unset.is_empty() {
-        harms.push(Harm {
-            kind: HarmKind::VariableUnset,
-            mark: unset.join("\n"),
-            seen: difference(&origin, "variables of the command no longer set", unset),
-            remedy: format!(
-                "set them, or remove them from sink.{}.pass_environment",
-                settings.sink.name()
-            ),
-        });
-    }
-    harms.extend(other_directory(&recorded.target, &current.target));
+    let label = "variables of the command no longer set";
+    let remedy = format!(
+        "set them, or remove them from sink.{}.pass_environment",
+        settings.sink.name()
+    );
+    let loss = Loss::of_names(HarmKind::VariableUnset, label, unset);
+    harms.extend(loss.into_harm(&difference, &remedy));
+    harms.extend(other_directory(recorded, current));
     harms
+}
+
+/// The harm, if a command with a relative file as its argument runs in another directory.
+fn other_directory(recorded: &PipelineRecord, current: &PipelineRecord) -> Option<Harm> {
+    let earlier = recorded.target.directory.as_ref()?;
+    let present = current.target.directory.as_ref()?;
+    (earlier != present).then(|| Harm {
+        kind: HarmKind::DirectoryChanged,
+        scope: Scope::Place(DestinationName::new(present, "")),
+        seen: format!(
+            "the command's relative paths would name files in {present}, and no longer in {}",
+            on_one_line(earlier)
+        ),
+        remedy: "start jetsink in the earlier directory".to_owned(),
+    })
 }
 
 /// The protection, checks and settings of the sink that `current` lacks. `origin` names the record.
@@ -73,36 +135,35 @@ pub(super) fn of_safeguards(
     origin: &str,
     remedy: &str,
 ) -> Vec<Harm> {
-    let exposed =
-        |reach: &ReachableSubjects| recorded.protection.exposed_by(&current.protection, reach);
-    // The marks leave out the stream's subjects, which can change and which not every user may read.
-    let marks = marks(&exposed(&ReachableSubjects::default()));
-    let mut lists = Vec::from_iter(exposures(&exposed(reach)).into_iter().zip(marks));
+    let exposed = recorded.protection.exposed_by(&current.protection, reach);
     let dropped = dropped_settings(recorded, current, settings);
-    let loss = "no longer set";
-    lists.push(((HarmKind::SettingLost, loss, dropped.clone()), dropped));
-    lists.retain(|((_, _, names), _)| !names.is_empty());
-
-    let mut harms = Vec::new();
-    for ((kind, loss, names), mark) in lists {
+    let dropped = Loss::of_names(HarmKind::SettingLost, "no longer set", dropped);
+    let difference = format!("the pipeline differs from {origin}");
+    let losses = exposures(&exposed).into_iter().chain([dropped]);
+    let mut harms = Vec::from_iter(losses.filter_map(|loss| loss.into_harm(&difference, remedy)));
+    let subjects = Vec::from_iter(reach.patterns());
+    if recorded.filters(&subjects) && !current.filters(&subjects) {
         harms.push(Harm {
-            kind,
-            mark: mark.join("\n"),
-            seen: difference(origin, loss, names),
+            kind: HarmKind::FilterLost,
+            scope: Scope::Lasting,
+            seen: format!("{difference} (no where or keep any more, so every message would pass)"),
             remedy: remedy.to_owned(),
         });
     }
     if differ(&recorded.hash_key, &current.hash_key) {
         harms.push(Harm {
             kind: HarmKind::HashKeyChanged,
-            mark: recorded.hash_key.clone().unwrap_or_default(),
-            seen: format!(
-                "the pipeline differs from {origin} (another hash key, so one value would get two hashes)"
-            ),
+            // A key has no other name that may be shown.
+            scope: Scope::Names(Vec::from_iter(current.hash_key.clone())),
+            seen: format!("{difference} (another hash key, so one value would get two hashes)"),
             remedy: "use the earlier key".to_owned(),
         });
     }
     harms
+}
+
+pub(super) fn compact(text: &str) -> String {
+    text.replace(char::is_whitespace, "")
 }
 
 /// A setting is not lost if the transform now has its effect, or if only its spaces differ.
@@ -111,8 +172,7 @@ fn dropped_settings(
     current: &PipelineRecord,
     settings: &Settings,
 ) -> Vec<String> {
-    let compact = |text: &String| text.replace(char::is_whitespace, "");
-    let mut kept = Vec::from_iter(current.sink_settings.iter().map(compact));
+    let mut kept = Vec::from_iter(current.sink_settings.iter().map(|setting| compact(setting)));
     let makes_deletes = settings.gate.transform.makes_deletes();
     kept.extend(makes_deletes.then(|| "delete_when".to_owned()));
     let selected = current.protection.values().hidden;
@@ -152,7 +212,7 @@ fn of_skipped_masks(settings: &Settings) -> Vec<Harm> {
         let paths = skipped.paths.join(", ");
         harms.push(Harm {
             kind: HarmKind::MaskSkipped,
-            mark: format!("{subject}\n{paths}"),
+            scope: Scope::Names(skipped.paths.iter().map(ToString::to_string).collect()),
             seen: format!(
                 "transform.rules[{first}] (subject {subject}) applies instead of transform.rules[{later}] \
                  (subject {later_subject}), and does not hide {paths}"
@@ -170,22 +230,18 @@ pub(super) fn of_overrides(
     reach: &ReachableSubjects,
 ) -> Vec<Harm> {
     let exposed = Protection::of(&written.gate).exposed_by(&Protection::of(&actual.gate), reach);
-    let lists = exposures(&exposed).into_iter().zip(marks(&exposed));
-    lists
-        .filter(|((_, _, names), _)| !names.is_empty())
-        .map(|((kind, loss, names), mark)| Harm {
-            kind,
-            mark: mark.join("\n"),
-            seen: format!("--set replaces rules of the file ({})", clause(loss, names)),
-            remedy: "repeat them in --set".to_owned(),
-        })
+    let harm_of =
+        |loss: Loss| loss.into_harm("--set replaces rules of the file", "repeat them in --set");
+    exposures(&exposed)
+        .into_iter()
+        .filter_map(harm_of)
         .collect()
 }
 
 pub(super) fn of_dropped_rules(dropped: &DroppedRules) -> Harm {
     Harm {
         kind: HarmKind::SharedRuleLost,
-        mark: format!("{}\n{}", dropped.section, dropped.lost.join("\n")),
+        scope: Scope::Names(dropped.lost.clone()),
         seen: dropped.to_string(),
         remedy: "repeat the rules of that file here".to_owned(),
     }
@@ -193,65 +249,57 @@ pub(super) fn of_dropped_rules(dropped: &DroppedRules) -> Harm {
 
 /// What `wanted` hides, encrypts or checks, and `actual` does not.
 pub fn lost_protection(wanted: &Settings, actual: &Settings) -> Option<String> {
-    let reach = crate::reach(actual, None, None);
-    let exposed = Protection::of(&wanted.gate).exposed_by(&Protection::of(&actual.gate), &reach);
-    let clauses: Vec<_> = exposures(&exposed)
-        .into_iter()
-        .filter(|(_, _, names)| !names.is_empty())
-        .map(|(_, loss, names)| clause(loss, names))
-        .collect();
+    let losses = exposures(&exposed_by(wanted, actual));
+    let clauses = Vec::from_iter(losses.iter().filter_map(Loss::clause));
     (!clauses.is_empty()).then(|| clauses.join("; "))
 }
 
-fn exposures(exposed: &ProtectedValues) -> [Exposure; 4] {
+/// What a `refused` file hides or encrypts, and the `running` settings do not.
+pub fn unapplied_protection(refused: &Settings, running: &Settings) -> Vec<String> {
+    let exposed = exposed_by(refused, running);
+    let encrypted = describe_subjects(&exposed.encrypted);
+    [describe_hidden(&exposed), encrypted].concat()
+}
+
+fn exposed_by(wanted: &Settings, actual: &Settings) -> ProtectedValues {
+    let reach = crate::reach(actual, None, None);
+    Protection::of(&wanted.gate).exposed_by(&Protection::of(&actual.gate), &reach)
+}
+
+fn exposures(exposed: &ProtectedValues) -> [Loss; 4] {
+    let hidden = Loss {
+        kind: HarmKind::MaskLost,
+        label: "no longer hidden",
+        names: describe_hidden(exposed),
+        scope: hidden_scope(exposed),
+    };
     [
-        (
-            HarmKind::MaskLost,
-            "no longer hidden",
-            describe_hidden(exposed),
-        ),
-        (
+        hidden,
+        Loss::of_subjects(
             HarmKind::EncryptionLost,
             "no longer encrypted",
-            describe_subjects(&exposed.encrypted),
+            &exposed.encrypted,
         ),
-        (
+        Loss::of_subjects(
             HarmKind::SignaturesLost,
             "signatures no longer required",
-            describe_subjects(&exposed.signed),
+            &exposed.signed,
         ),
-        (
+        Loss::of_subjects(
             HarmKind::PolicyLost,
             "policy no longer enforced",
-            describe_subjects(&exposed.under_policy),
+            &exposed.under_policy,
         ),
     ]
 }
 
-/// What identifies each of the [`exposures`], whatever their wording.
-fn marks(exposed: &ProtectedValues) -> [Vec<String>; 4] {
-    let texts =
-        |subjects: &[SubjectPattern]| Vec::from_iter(subjects.iter().map(ToString::to_string));
-    let hidden = exposed.hidden.iter().map(|(value, subjects)| {
-        let path = match value {
-            HiddenValue::Path(path) | HiddenValue::Original(path) => path,
-            HiddenValue::UnlistedFields => "*",
-        };
-        format!("{path} {}", texts(subjects).join(" "))
+/// The names by which the user accepts that these values are not hidden.
+pub fn hidden_scope(values: &ProtectedValues) -> Scope {
+    let names = values.hidden.keys().map(|value| match value {
+        HiddenValue::Path(path) | HiddenValue::Original(path) => path.clone(),
+        HiddenValue::UnlistedFields => "unlisted_fields".to_owned(),
     });
-    [
-        hidden.collect(),
-        texts(&exposed.encrypted),
-        texts(&exposed.signed),
-        texts(&exposed.under_policy),
-    ]
-}
-
-fn difference(origin: &str, loss: &str, names: Vec<String>) -> String {
-    format!(
-        "the pipeline differs from {origin} ({})",
-        clause(loss, names)
-    )
+    Scope::Names(BTreeSet::from_iter(names).into_iter().collect())
 }
 
 pub(super) fn clause(loss: &str, mut names: Vec<String>) -> String {

@@ -4,6 +4,7 @@ use jetsink_config::Settings;
 use jetsink_message::envelope::bucket_of;
 use jetsink_sinks_contract::deletes::BucketDeletes;
 
+use super::acceptance::Scope;
 use super::harm::{Harm, HarmKind};
 use super::review::Review;
 
@@ -27,13 +28,13 @@ impl Review<'_> {
         let takes_markers = self.settings.sink_facts().deletes.takes_markers;
         let harm = (takes_markers && expires && config.subject_delete_marker_ttl == 0).then(|| Harm {
             kind: HarmKind::ExpiryUnmarked,
-            mark: String::new(),
+            scope: Scope::Lasting,
             seen: format!(
                 "keys of bucket {bucket} can expire, but the bucket stores no markers for them, so the sink would keep \
                  the last value of an expired key"
             ),
             remedy: format!(
-                "set subject_delete_marker_ttl of stream {} (NATS 2.11) to longer than jetsink can be down",
+                "set subject_delete_marker_ttl of stream {} (NATS 2.11)",
                 config.name
             ),
         })?;
@@ -62,7 +63,7 @@ fn unknown_key(settings: &Settings) -> Option<Harm> {
     let key = format!("sink.{}.{setting}", settings.sink.name());
     Some(Harm {
         kind: HarmKind::DeletesLost,
-        mark: setting.to_owned(),
+        scope: Scope::Lasting,
         seen: format!(
             "a delete in bucket {bucket} has only its key, and with {key} that does not say what to delete, so the sink \
              would keep the values of deleted keys"
@@ -90,7 +91,9 @@ mod tests {
              sink.type = '{sink}'\n[sink.{sink}]\n{lines}"
         );
         let loaded = config::parse(&text, Path::new("t.toml"), &Environment::with([]));
-        of_file(&loaded.unwrap().settings).map(|harm| harm.mark)
+        let harm = of_file(&loaded.unwrap().settings)?;
+        let (_, key) = harm.seen.split_once(&format!("sink.{sink}.")).unwrap();
+        key.split(' ').next().map(str::to_owned)
     }
 
     #[test]

@@ -1,15 +1,16 @@
 //! Refuses a line or a file that cannot mean what was typed, and tells how the corrected one keeps the
-//! position. No token accepts these harms. Does no I/O, apart from reading a URL from its secret.
+//! position. No entry accepts these harms. Does no I/O, apart from reading a URL from its secret.
 
 use jetsink_base::derived_durable::position_advice;
 use jetsink_base::text::on_one_line;
-use jetsink_config::Settings;
+use jetsink_config::{ConsumerSetting, Settings};
+use jetsink_sinks_contract::DestinationName;
 use jetsink_sinks_contract::misreading::{Corrected, KeyValue, Misreading};
 use jetsink_stages::watch::ReachableSubjects;
 
-use super::destination::other_destination;
-use super::harm::{Harm, HarmKind};
-use super::losses::of_safeguards;
+use super::acceptance::Scope;
+use super::harm::{Harm, HarmKind, accepting};
+use super::losses::compact;
 use super::record::PipelineRecord;
 use super::review::Review;
 
@@ -45,15 +46,13 @@ impl Review<'_> {
             (self.stream.as_ref()).is_some_and(|stream| stream.config.retention == "interest");
         let mut settings = Vec::new();
         if derives_durable(self.settings) && (self.durable.is_some() || is_interest) {
-            settings.push(location.durable_setting(&consumer.durable));
+            settings.push(ConsumerSetting::Durable(consumer.durable.clone()));
         }
         let harms = self.harms_of_correction();
         if !harms.is_empty() {
-            let mut tokens = consumer.accept.clone();
-            tokens.extend(harms.iter().map(|harm| harm.token(consumer)));
-            settings.push(location.accept_setting(&tokens));
+            settings.push(accepting(&harms, &consumer.accept));
         }
-        (!settings.is_empty()).then(|| settings.join(" "))
+        (!settings.is_empty()).then(|| location.advice(&settings))
     }
 
     /// What the review of the corrected pipeline will refuse.
@@ -64,30 +63,32 @@ impl Review<'_> {
             !recorded.target.has_other_address(&self.current.target)
                 && recorded.sink_settings == self.current.sink_settings
         };
-        let Some(recorded) = self.recorded().filter(has_mistake) else {
+        if !self.recorded().as_ref().is_some_and(has_mistake) {
             return Vec::new();
-        };
-        let mut corrected = self.current.clone();
-        for misreading in settings.sink_facts().misreadings {
-            match misreading.corrects {
-                Corrected::Address => corrected.target.suppose_other_address(),
-                Corrected::Url => corrected.target.suppose_other_url(),
+        }
+        let sink = settings.sink_facts();
+        let harm_of = |misreading: Misreading| {
+            let (kind, scope) = match misreading.corrects {
+                Corrected::Address => (
+                    HarmKind::DestinationChanged,
+                    Scope::Place(sink.address.name.of_server()),
+                ),
+                Corrected::Program(name) => (
+                    HarmKind::DestinationChanged,
+                    Scope::Place(DestinationName::new(name, "")),
+                ),
                 Corrected::Setting(setting) => {
-                    corrected.sink_settings.remove(&setting);
+                    (HarmKind::SettingLost, Scope::name(compact(&setting)))
                 }
+            };
+            Harm {
+                kind,
+                scope,
+                seen: misreading.seen,
+                remedy: misreading.remedy,
             }
-        }
-        let mut harms = of_safeguards(&recorded, &corrected, settings, &self.reach(), "", "");
-        // The other losses have nothing to do with the correction, and get their own refusal.
-        let has_lost_setting = corrected.sink_settings != self.current.sink_settings;
-        harms.retain(|harm| has_lost_setting && harm.kind == HarmKind::SettingLost);
-        // The corrected line names its durable. A needless token would accept a later move.
-        let mut named = settings.clone();
-        if let Some(flags) = &mut named.location.flags {
-            flags.derives_durable = false;
-        }
-        harms.extend(other_destination(&recorded, &corrected, &named));
-        harms
+        };
+        sink.misreadings.into_iter().map(harm_of).collect()
     }
 }
 
@@ -131,7 +132,7 @@ fn masked_key(
 const fn harm(seen: String, remedy: String) -> Harm {
     Harm {
         kind: HarmKind::Misread,
-        mark: String::new(),
+        scope: Scope::Unacceptable,
         seen,
         remedy,
     }

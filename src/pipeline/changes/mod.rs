@@ -1,28 +1,31 @@
 //! Stops a set-up before it loses, repeats or exposes data (docs/guides/changes.md).
 //!
 //! A durable's metadata has a *record* of the pipeline that last stored a message through it. Every
-//! command that writes compares its settings with that record. Each *harm* that it finds has a token,
-//! and is refused unless `consumer.accept` lists that token.
+//! command that writes compares its settings with that record. Each *harm* that it finds is refused,
+//! unless an *entry* of `consumer.accept` names it.
 //!
 //! | file | what it does |
 //! |---|---|
 //! | `mod.rs` | the reviews of the commands |
-//! | `harm` | harms, their tokens, and the refusal |
+//! | `harm`, `acceptance` | harms and the refusal; the entries that accept them |
 //! | `record`, `destination`, `mark` | what the server remembers of a pipeline |
 //! | `losses`, `gaps` | what settings would lose of a record, and which subjects their rules leave out |
-//! | `letters` | what dead letters would show of the hidden values |
+//! | `moved` | when a durable would go on at another destination |
+//! | `letters` | what dead letters would show or lose |
 //! | `wrong_rows` | the filters that would leave wrong rows in a sink with a key |
 //! | `misread` | the settings that cannot mean what was typed |
 //! | `lost_deletes` | what would leave a bucket's deleted keys in its mirror |
 //! | `review` | reads the state of server and destination |
-//! | `new_durable`, `stored_again`, `restored` | what a new durable would repeat |
-//! | `hazards` | what the destination's triggers, time zone or stored types would spoil |
+//! | `new_durable`, `stored_again`, `restored`, `continuation` | what a new durable would repeat, and how to avoid that |
+//! | `hazards` | what the destination's triggers, time zone, columns or storage would spoil |
 //! | `gone` | what has gone from outside, and makes a pipeline hold |
 //! | `load_again/` | moves a durable back, unless that would skip or repeat messages |
 //! | `start`, `keeper`, `update` | decide on a pipeline's start and reloads, and keep its record |
 
+mod acceptance;
 #[cfg(test)]
 mod address_tests;
+mod continuation;
 mod destination;
 mod gaps;
 mod gone;
@@ -35,6 +38,7 @@ mod losses;
 mod lost_deletes;
 mod mark;
 mod misread;
+mod moved;
 mod new_durable;
 mod record;
 mod restored;
@@ -46,21 +50,22 @@ mod tests;
 mod update;
 mod wrong_rows;
 
-use std::path::Path;
-
 use jetsink_base::subject::SubjectPattern;
 use jetsink_config::Settings;
 use jetsink_diagnostics::Finding;
-use jetsink_jetstream::api::StreamInfo;
+use jetsink_jetstream::api::{StreamConfig, StreamInfo};
 use jetsink_nats::{BindMode, Connection, ConsumerSettings, MetadataError};
 use jetsink_stages::watch::ReachableSubjects;
 
+pub use self::acceptance::Scope;
 use self::gaps::Gaps;
 pub use self::gone::LedgerAudit;
 pub use self::harm::{Harm, HarmKind, Refusal};
 pub(super) use self::keeper::RecordKeeper;
 pub use self::load_again::{LoadError, LoadPlan};
-pub use self::losses::{describe_hidden, describe_subjects, lost_protection};
+pub use self::losses::{
+    describe_hidden, describe_subjects, hidden_scope, lost_protection, unapplied_protection,
+};
 pub use self::record::PipelineRecord;
 pub use self::review::DestinationState;
 use self::review::Review;
@@ -82,16 +87,8 @@ pub async fn findings(
     if !review.is_new() {
         harms.extend(review.open_gaps());
     }
-    let ahead = review.position_ahead(None).await;
-    harms.extend(ahead.map(|position| gone::durable_ahead(&settings.consumer, position)));
-    // A check on another machine than the daemon's has none of its directories.
-    let mount = review.recorded().and_then(|recorded| recorded.target.mount);
-    let kind = settings.sink_facts().kind;
-    let parent = kind.local_path().and_then(Path::parent);
-    let directory = mount.as_deref().map(Path::new).or(parent);
-    if directory.is_none_or(|directory| directory.join(".").is_dir()) {
-        harms.extend(Box::pin(review.lost_data(Some(audit))).await);
-    }
+    harms.extend(review.skipped_messages().await);
+    harms.extend(Box::pin(review.lost_data(Some(audit))).await);
     let refusal = Refusal::unless_accepted(harms, settings).err();
     refusal.map_or_else(Vec::new, |refusal| refusal.findings())
 }
@@ -114,20 +111,33 @@ pub async fn check_settings(connection: &Connection, settings: &Settings) -> Res
     Ok(())
 }
 
-/// Reviews a command that writes to the destination itself, as a repair does.
-///
+/// A command that writes to the destination itself. It obeys each hold that does not name it as the repair.
+#[derive(Clone, Copy, Debug)]
+pub enum Writer {
+    /// `audit --repair`, which mends a ledger that is behind.
+    Repair,
+    /// `restore --through-pipeline`, which fills a lost destination if the stream cannot.
+    Restore(LedgerAudit),
+    Other(LedgerAudit),
+}
+
 /// # Errors
-/// The command would lose something of a record, leave a subject unprotected, write below the
-/// mount point of a missing disk, or meet a hazard of the destination.
-pub async fn check_writer(connection: &Connection, settings: &Settings) -> Result<(), Refusal> {
+/// The command would lose something of a record, leave a subject unprotected, meet a hazard of the
+/// destination, or write during a hold.
+pub async fn check_writer(
+    connection: &Connection,
+    settings: &Settings,
+    writer: Writer,
+) -> Result<(), Refusal> {
     for pipeline in settings.pipelines() {
         if let Some(mut review) = look(connection, &pipeline, PipelineRecord::of_writer).await {
             let mut harms = Box::pin(review.losses()).await;
             harms.extend(review.open_gaps());
             harms.extend(review.misreadings());
-            harms.extend(review.missing_disk());
             harms.extend(Box::pin(review.unapplied_deletes()).await);
             harms.extend(Box::pin(review.hazards()).await);
+            harms.extend(review.skipped_messages().await);
+            harms.extend(Box::pin(review.hold_for(writer)).await);
             Refusal::unless_accepted(harms, &pipeline)
                 .map_err(|refusal| refusal.with_notes(["Nothing was written.".to_owned()]))?;
         }
@@ -207,6 +217,17 @@ pub fn check_letters(settings: &Settings) -> Result<(), Refusal> {
     Refusal::unless_accepted(letters::harms(settings), settings)
 }
 
+/// Reviews a pipeline whose dead-letter stream is in memory.
+///
+/// # Errors
+/// Its `source` stream is on disk.
+pub fn check_letters_in_memory(settings: &Settings, source: &StreamConfig) -> Result<(), Refusal> {
+    Refusal::unless_accepted(
+        Vec::from_iter(letters::in_memory(settings, source)),
+        settings,
+    )
+}
+
 /// `None` for a watcher, and if the server does not tell.
 async fn look<'a>(
     connection: &'a Connection,
@@ -225,18 +246,12 @@ async fn look<'a>(
     Box::pin(review).await.ok()
 }
 
-/// Records these settings for their existing durable at once, and spends the token of a move.
+/// Records these settings for their existing durable at once.
 pub async fn record(connection: &Connection, settings: &Settings) -> Result<(), MetadataError> {
     let Some(mut review) = look(connection, settings, PipelineRecord::of).await else {
         return Ok(());
     };
-    let harms = Box::pin(review.losses()).await;
-    let has_moved = harms
-        .iter()
-        .any(|harm| harm.kind == HarmKind::DestinationChanged);
-    if let Some(recorded) = review.recorded().filter(|_| has_moved) {
-        review.current.target.moves = recorded.target.moves.saturating_add(1);
-    }
+    review.current.leaves_destination = Box::pin(review.second_destination()).await.is_some();
     match &review.durable {
         Some(durable) => update::store_record(connection, settings, &review.current, durable).await,
         None => Ok(()),

@@ -5,20 +5,19 @@
 use jetsink_base::clock::Timestamp;
 use jetsink_base::derived_durable::is_derived;
 use jetsink_base::subject::filters_overlap;
-use jetsink_base::text::{counted, on_one_line};
-use jetsink_config::Settings;
+use jetsink_base::text::counted;
+use jetsink_config::ConsumerSetting;
 use jetsink_jetstream::api::{ConsumerInfo, nanoseconds};
 use jetsink_message::envelope::SourceNames;
-use jetsink_nats::{DeliverPolicy, StreamReader};
+use jetsink_nats::{ConsumerSettings, DeliverPolicy, StreamPages, StreamReader};
 use jetsink_sinks_contract::ListedData;
 
-use super::harm::{Harm, HarmKind, without_partition_number};
+use super::acceptance::Scope;
+use super::harm::{Harm, HarmKind};
 use super::losses::of_safeguards;
 use super::mark::{UsedDurable, start_mark, start_of};
 use super::record::PipelineRecord;
 use super::review::Review;
-
-const MAX_NAMED: usize = 5;
 
 /// Another durable of the stream that shares a subject with the pipeline.
 #[derive(Debug)]
@@ -106,7 +105,7 @@ impl Review<'_> {
     async fn repetition(&mut self, neighbours: &[Neighbour]) -> Option<Harm> {
         let sink = self.settings.sink_facts();
         let repeated = if sink.has_lasting_effects {
-            match self.lost_durable() {
+            match self.lost_durable().await {
                 Some(harm) => Some(harm),
                 None => self.repeated_effects(neighbours).await,
             }
@@ -122,7 +121,7 @@ impl Review<'_> {
     }
 
     /// The durable has existed before, on a stream that can still have its messages.
-    fn lost_durable(&self) -> Option<Harm> {
+    async fn lost_durable(&self) -> Option<Harm> {
         let (settings, stream) = (self.settings, self.stream.as_ref()?);
         let lost = UsedDurable::read(self.advisory_reader.as_ref()?, stream)?;
         let consumer = &settings.consumer;
@@ -136,18 +135,59 @@ impl Review<'_> {
         // Whoever has named another start has followed the remedy.
         let has_other_start = start > 1 && start != lost.start;
         let repeats = is_another && !has_other_start && stream.config.keeps_what_is_settled();
-        repeats.then(|| Harm {
+        if !repeats || self.starts_with_new_messages().await {
+            return None;
+        }
+        Some(Harm {
             kind: HarmKind::Replay,
-            mark: lost.created.unwrap_or(0).to_string(),
+            scope: self.repeat_up_to(stream.state.last_seq, lost.created).await,
             seen: format!(
                 "durable {} has existed before, so the new durable would send the old messages again",
                 consumer.durable
             ),
             remedy: format!(
                 "start after the last message that the destination has got, with:\n  {}",
-                settings.location.start_setting("N")
+                settings.location.advice(&[ConsumerSetting::Start(None)])
             ),
         })
+    }
+
+    /// Whether the durable exists, and is older than each message that it will deliver.
+    async fn starts_with_new_messages(&self) -> bool {
+        let Some(durable) = &self.durable else {
+            return false;
+        };
+        if durable.config.deliver_policy == "new" {
+            return true;
+        }
+        let first = self.first_unsettled_message().await;
+        first.is_some_and(|first| first.stored_at.0 >= nanoseconds(&durable.created))
+    }
+
+    /// The sequences that accept a repeat which ends at `last`. That end can move while the user edits
+    /// the file. So each sequence counts that the stream has got since the earlier durable was `created`,
+    /// and the entry for an older repeat does not.
+    async fn repeat_up_to(&self, last: u64, created: Option<i64>) -> Scope {
+        let first = async {
+            let time = Timestamp(created?);
+            let pages = StreamPages::open(self.connection, &self.settings.consumer.stream);
+            let (pages, _) = pages.await.ok()?;
+            let oldest = self.stream.as_ref()?.state.first_seq;
+            let first = pages.boundary(time, oldest.min(last)..=last).await.ok()?;
+            Some(first.min(last))
+        };
+        Scope::Sequences(Box::pin(first).await.unwrap_or(last)..=last)
+    }
+
+    /// The sequences that accept a repeat of what the `earlier` durables have settled.
+    pub(super) async fn repeat_of(&self, earlier: &[&Neighbour]) -> Scope {
+        let durables = earlier.iter().map(|other| &other.durable);
+        let last = durables
+            .clone()
+            .map(|other| other.ack_floor.stream_seq)
+            .max();
+        let created = durables.map(|other| nanoseconds(&other.created)).max();
+        self.repeat_up_to(last.unwrap_or(0), created).await
     }
 
     async fn repeated_effects(&mut self, neighbours: &[Neighbour]) -> Option<Harm> {
@@ -212,11 +252,14 @@ impl Review<'_> {
             counted(earlier.len(), "earlier durable"),
             if earlier.len() == 1 { "has" } else { "have" }
         );
-        (!earlier.is_empty()).then(|| Harm {
+        if earlier.is_empty() {
+            return None;
+        }
+        Some(Harm {
             kind: HarmKind::Replay,
-            mark: mark_of(&earlier, self.settings),
+            scope: self.repeat_of(&earlier).await,
             seen,
-            remedy: continuations(&earlier, self.settings),
+            remedy: self.continuation(&earlier),
         })
     }
 
@@ -245,50 +288,14 @@ pub(super) fn derived_durables<'n>(neighbours: &'n [Neighbour], sink: &str) -> V
     neighbours.iter().filter(is_earlier).collect()
 }
 
-/// Identifies a replay by the durables that it repeats.
-pub(super) fn mark_of(earlier: &[&Neighbour], settings: &Settings) -> String {
-    let names = earlier.iter().map(|other| other.durable.name.as_str());
-    let mut names: Vec<_> = names
-        .map(|name| without_partition_number(name, &settings.consumer))
-        .collect();
-    names.sort_unstable();
-    names.join("\n")
-}
-
-/// How to continue after each of these durables.
-pub(super) fn continuations(earlier: &[&Neighbour], settings: &Settings) -> String {
-    let mut remedy =
-        "that is right for a second job. If this one replaces a pipeline that no longer runs, continue at the old \
-         position, with:"
-            .to_owned();
-    for other in earlier.iter().take(MAX_NAMED) {
-        remedy.push_str(&format!("\n  {}", continuation(other, settings)));
-    }
-    remedy
-}
-
-/// The setting that continues after an earlier durable, with a comment.
-fn continuation(other: &Neighbour, settings: &Settings) -> String {
-    let (subjects, location) = (&settings.consumer.filter_subjects, &settings.location);
-    let earlier = &other.durable;
-    let (name, filters) = (&earlier.name, earlier.config.filters());
-    let destination = other.record.target.destination.as_deref();
-    let destination = destination.map(|text| format!(", writing {}", on_one_line(text)));
-    let destination = destination.unwrap_or_default();
-    // A durable keeps its subjects.
-    if filters.len() != subjects.len() || filters.iter().any(|filter| !subjects.contains(filter)) {
-        let next = earlier.ack_floor.stream_seq + 1;
-        return format!(
-            "{}  # after {name}{destination}, which has other subjects; skips the older messages of all subjects",
-            location.start_setting(next)
-        );
-    }
-    format!(
-        "{}  # created {}, at sequence {}{destination}",
-        location.durable_setting(without_partition_number(name, &settings.consumer)),
-        Timestamp(nanoseconds(&earlier.created)).rfc3339_seconds(),
-        earlier.delivered.stream_seq
-    )
+/// The name that all partitions share.
+pub(super) fn without_partition_number<'a>(
+    durable: &'a str,
+    consumer: &ConsumerSettings,
+) -> &'a str {
+    let suffix = consumer.partition.map(|number| format!("-{number}"));
+    let shared = suffix.and_then(|suffix| durable.strip_suffix(&suffix));
+    shared.unwrap_or(durable)
 }
 
 #[cfg(test)]

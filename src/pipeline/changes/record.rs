@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::canonicalize;
 
+use jetsink_base::subject::SubjectPattern;
 use jetsink_base::text::{digested_name, names_match, short_digest};
 use jetsink_config::Settings;
 use jetsink_jetstream::api::{ConsumerInfo, RECORD_KEY};
@@ -30,6 +31,9 @@ pub struct PipelineRecord {
     /// A digest of `where` and `keep`, by which pipelines can divide the messages of one subject.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) filter: Option<String>,
+    /// The subjects whose messages that filter can skip, unless it concerns all.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    filtered: Vec<SubjectPattern>,
     /// Each configured column, with a digest of its source.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub columns: BTreeMap<String, String>,
@@ -51,6 +55,9 @@ pub struct PipelineRecord {
     pub(super) variables: BTreeSet<String>,
     #[serde(flatten)]
     pub target: DestinationRecord,
+    /// The destination that the durable has left for one without its data.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) former: Option<Box<FormerDestination>>,
     /// Whether only flags have described the pipeline so far.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub flags: bool,
@@ -62,7 +69,20 @@ pub struct PipelineRecord {
     pub(super) unset_variables: BTreeSet<String>,
     /// Whether this process has observed its variables, its directory and its disk.
     #[serde(skip)]
-    is_of_writer: bool,
+    pub(super) is_of_writer: bool,
+    /// Whether this process has been permitted to leave the recorded destination behind.
+    #[serde(skip)]
+    pub(super) leaves_destination: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct FormerDestination {
+    #[serde(flatten)]
+    pub(super) target: DestinationRecord,
+    /// The file that has written there, and may return.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) file: Option<String>,
 }
 
 impl PipelineRecord {
@@ -74,10 +94,15 @@ impl PipelineRecord {
         let outline = settings.sink.table_outline().unwrap_or_default();
         let columns = outline.values.iter();
         let filter = || short_digest(&transform.filter_hash(), SOURCE_DIGEST_BYTES);
+        let mut filtered = transform.filtered_subjects();
+        if filtered.contains(&SubjectPattern::everything()) {
+            filtered.clear();
+        }
         Self {
             protection: Protection::of(&settings.gate),
             hash_key: transform.hash_key_fingerprint(),
             filter: transform.has_filter().then(filter),
+            filtered,
             columns: columns
                 .map(|(name, source)| (name.clone(), source_digest(&source.to_string())))
                 .collect(),
@@ -135,6 +160,12 @@ impl PipelineRecord {
         self.last_write_wins || self.late_messages == Some(LateMessageRisk::SetsRowsBack)
     }
 
+    /// Whether `where` or `keep` can skip a message of these subjects.
+    pub(super) fn filters(&self, subjects: &[SubjectPattern]) -> bool {
+        let is_reached = |rule: &SubjectPattern| subjects.iter().any(|other| rule.overlaps(other));
+        self.filter.is_some() && (self.filtered.is_empty() || self.filtered.iter().any(is_reached))
+    }
+
     pub(super) fn encode(&self) -> String {
         let text = serde_json::to_string(self).unwrap_or_default();
         if text.len() <= MAX_BYTES_WITH_NAMES {
@@ -157,7 +188,17 @@ impl PipelineRecord {
             self.variables.clone_from(&recorded.variables);
             self.target.take_surroundings(&recorded.target);
         }
-        self.target.take_history(&recorded.target);
+        let has_left = self.target.has_left(&recorded.target);
+        self.target.has_published |= recorded.target.has_published && !has_left;
+        self.former = if has_left && self.leaves_destination {
+            Some(Box::new(FormerDestination {
+                target: recorded.target.clone(),
+                file: recorded.file.clone(),
+            }))
+        } else {
+            let former = recorded.former.clone();
+            former.filter(|former| self.target.has_left(&former.target))
+        };
         if self.flags && self.lacking_columns(recorded).is_empty() {
             // The columns of a file remain its columns, whoever repeats them.
             self.flags = recorded.flags;

@@ -4,11 +4,13 @@
 use std::time::Duration;
 
 use jetsink_base::clock::Timestamp;
+use jetsink_config::ConsumerSetting;
 use jetsink_message::envelope::{Origin, SourceNames};
 use jetsink_nats::StreamReader;
 use jetsink_sinks::stored_sequences;
 use tokio::time::timeout;
 
+use super::acceptance::Scope;
 use super::harm::{Harm, HarmKind};
 use super::review::Review;
 
@@ -49,7 +51,7 @@ impl Review<'_> {
         };
         Some(Harm {
             kind: HarmKind::RestoredMessages,
-            mark: first.stored_at.0.to_string(),
+            scope: Scope::sequence(first.sequence),
             seen: format!(
                 "stream {name} begins with restored messages, and the new durable {durable} would deliver them: \
                  {consequence}"
@@ -58,7 +60,9 @@ impl Review<'_> {
                 "unless this pipeline wrote the archive, first give it what it lacks, with jetsink restore --from \
                  ARCHIVE -c FILE --through-pipeline (docs/guides/restore.md#replacing-a-lost-stream). Then start at \
                  the sequence that the restore of the stream has printed, with:\n  {}",
-                self.settings.location.start_setting("N")
+                self.settings
+                    .location
+                    .advice(&[ConsumerSetting::Start(None)])
             ),
         })
     }

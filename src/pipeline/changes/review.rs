@@ -4,16 +4,17 @@ use std::time::Duration;
 
 use futures_util::future::join;
 use jetsink_base::clock::Timestamp;
-use jetsink_config::Settings;
+use jetsink_config::{ConsumerSetting, Settings};
 use jetsink_jetstream::api::{ConsumerInfo, StreamInfo, nanoseconds};
 use jetsink_jetstream::preflight::DestinationHistory;
 use jetsink_nats::{ApiError, Connection, FactsReader, NatsError, StreamMessage, StreamReader};
+use jetsink_sinks_contract::hazard::Hazard;
 use jetsink_sinks_contract::sql::checked::CheckedSink;
 use jetsink_sinks_contract::{DestinationCheck, OpenError};
 use jetsink_stages::watch::ReachableSubjects;
 use tokio::sync::OnceCell;
 
-use super::destination::other_destination;
+use super::acceptance::Scope;
 use super::gaps::Gaps;
 use super::harm::{Harm, HarmKind};
 use super::losses;
@@ -32,6 +33,7 @@ pub struct DestinationState {
     /// The sink would create it, or it has never had a record.
     pub(super) is_missing: bool,
     pub(super) only_appends: bool,
+    pub(super) hazards: Vec<Hazard>,
 }
 
 impl DestinationState {
@@ -41,6 +43,7 @@ impl DestinationState {
             past: check.past.clone(),
             is_missing: !check.to_be_created.is_empty(),
             only_appends: check.only_appends,
+            hazards: check.hazards.clone(),
         })
     }
 
@@ -196,41 +199,17 @@ impl<'a> Review<'a> {
         let name = &consumer.durable;
         consumer.has_other_filter_than(&durable.config).then(|| Harm {
             kind: HarmKind::FilterChanged,
-            mark: String::new(),
+            scope: Scope::Unacceptable,
             seen: format!(
                 "durable {name} has run with another filter, so this command would not get the messages that the \
                  other filter has stored or skipped"
             ),
             remedy: format!(
-                "restore that filter, or for a separate job, add --durable NEW_NAME; to continue with the new filter, \
+                "restore that filter, or give a separate job a durable of its own; to continue with the new filter, \
                  run once with:\n  {}",
-                self.settings.location.durable_setting(name)
+                self.settings.location.advice(&[ConsumerSetting::Durable(name.clone())])
             ),
         })
-    }
-
-    /// The harm, if the durable's messages would be divided between two destinations.
-    async fn second_destination(&mut self) -> Option<Harm> {
-        let recorded = PipelineRecord::read(self.holder()?)?;
-        let harm = other_destination(&recorded, &self.current, self.settings)?;
-        let durable = self.durable.as_ref()?;
-        // A mistyped destination, which has taken no message, may be corrected.
-        let is_divided = if self.current.is_beside_file_of(&recorded) {
-            durable.has_settled() || durable.num_waiting > 0
-        } else {
-            durable.has_settled() && self.lacks_data(&recorded).await
-        };
-        is_divided.then_some(harm)
-    }
-
-    /// Whether the destination is known to lack what the `recorded` pipeline has written.
-    async fn lacks_data(&mut self, recorded: &PipelineRecord) -> bool {
-        let sink = self.settings.sink_facts();
-        let has_other_format = recorded.target.is_other_format_of(&sink);
-        if sink.has_lasting_effects || sink.writes_to_stdout() || has_other_format {
-            return true;
-        }
-        self.destination().await.is_some_and(|state| state.is_new())
     }
 
     /// The subjects without a rule. Only the stream can prove that there are any.

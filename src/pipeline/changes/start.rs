@@ -14,10 +14,9 @@ use super::update::{annotate_holder, note_failure};
 use super::{letters, mark};
 use crate::create_durable;
 
-/// A token for one of these harms is spent when the record is replaced.
-const MOVES: [HarmKind; 4] = [
+/// If one of these harms is accepted, a new table or topic is no surprise.
+const FRESH_STARTS: [HarmKind; 3] = [
     HarmKind::DestinationChanged,
-    HarmKind::DirectoryChanged,
     HarmKind::DiskMissing,
     HarmKind::DestinationGone,
 ];
@@ -81,8 +80,8 @@ impl RecordKeeper {
             obstacles.push(durable_ahead(&settings.consumer, position));
         }
         obstacles.extend(Box::pin(review.lost_data(audit)).await);
-        let is_move = |harm: &Harm| MOVES.contains(&harm.kind);
-        let has_moved = changes.iter().chain(&obstacles).any(is_move);
+        let is_fresh = |harm: &Harm| FRESH_STARTS.contains(&harm.kind);
+        let starts_afresh = changes.iter().chain(&obstacles).any(is_fresh);
         if let Err(refusal) = Refusal::unless_accepted(obstacles, &settings) {
             let reason = if refusal.has(HarmKind::DurableAhead) {
                 NotReady::DurableAhead
@@ -97,14 +96,30 @@ impl RecordKeeper {
         if let Some(outage) = review.outage.take() {
             return Ok(Verdict::Wait(outage));
         }
-        self.note_review(&review, has_moved);
+        let durable = review.durable.as_ref();
+        let begins_load =
+            durable.is_some_and(|durable| durable.load_end().is_some() && !durable.has_settled());
+        self.note_review(&review, starts_afresh || begins_load);
         let has_other_address = review
             .recorded()
             .is_some_and(|recorded| recorded.target.has_other_address(&review.current.target));
         Ok(Verdict::Start {
-            expects_new_destination: has_moved || has_other_address,
+            expects_new_destination: starts_afresh || has_other_address,
             checked: review.checked,
         })
+    }
+
+    /// Whether the sink's table or index is gone, so that the review of a start must decide on it.
+    pub(crate) async fn has_lost_destination(&self, connection: &Connection) -> bool {
+        let (settings, current, gaps) = self.in_effect();
+        // The check of a broker only repeats the outage, since jetsink creates no topic.
+        if !settings.sink.abilities().notices_loss || settings.sink_facts().has_lasting_effects {
+            return false;
+        }
+        match Box::pin(Review::read(connection, &settings, current, gaps)).await {
+            Ok(mut review) => Box::pin(review.vanished_destination()).await.is_some(),
+            Err(_) => false,
+        }
     }
 }
 

@@ -2,13 +2,14 @@
 //! the sink would not recognize, and from skipping those that it has only in another format.
 
 use jetsink_base::clock::Timestamp;
-use jetsink_config::Settings;
+use jetsink_config::{ConsumerSetting, Settings};
 use jetsink_jetstream::api::nanoseconds;
 use jetsink_message::envelope::SourceNames;
 use jetsink_sinks_contract::UnrecognizedContents;
 
+use super::acceptance::Scope;
 use super::harm::{Harm, HarmKind};
-use super::new_durable::{Neighbour, continuations, derived_durables, mark_of};
+use super::new_durable::{Neighbour, derived_durables};
 use super::review::Review;
 
 impl Review<'_> {
@@ -39,13 +40,13 @@ impl Review<'_> {
                 let last = last_stored.unwrap_or(last_named);
                 (last >= self.first_unsettled_sequence()).then(|| Harm {
                     kind: HarmKind::SegmentsUnindexed,
-                    mark: String::new(),
+                    scope: Scope::sequence(last),
                     seen: format!(
                         "the segments {destination} have messages of stream {}, but no index in .jetsink, so the \
                          new durable {} would store those messages again",
                         consumer.stream, consumer.durable
                     ),
-                    remedy: ways_to_continue(settings, neighbours, last_named, last_stored),
+                    remedy: self.way_to_continue(neighbours, last_named, last_stored),
                 })
             }
             _ if is_start_named => None,
@@ -56,14 +57,17 @@ impl Review<'_> {
             // Unrelated files are common, so they alone prove nothing.
             UnrecognizedContents::ForeignFiles { example } => {
                 let earlier = self.predecessors(neighbours);
-                (!earlier.is_empty()).then(|| Harm {
+                if earlier.is_empty() {
+                    return None;
+                }
+                Some(Harm {
                     kind: HarmKind::ForeignFiles,
-                    mark: mark_of(&earlier, settings),
+                    scope: self.repeat_of(&earlier).await,
                     seen: format!(
                         "the new durable writes {destination}, where jetsink cannot recognize the messages of files \
                          such as {example}, as after a compaction or a change of partition, so it would store them again"
                     ),
-                    remedy: continuations(&earlier, settings),
+                    remedy: self.continuation(&earlier),
                 })
             }
             UnrecognizedContents::Collected { stream, durable } => Some(Harm {
@@ -74,11 +78,42 @@ impl Review<'_> {
                 ),
                 remedy: format!(
                     "choose another directory, or repeat the settings of that pipeline, with:\n  {}",
-                    settings.location.durable_setting(&durable)
+                    settings
+                        .location
+                        .advice(&[ConsumerSetting::Durable(durable.clone())])
                 ),
-                mark: durable,
+                scope: match neighbours
+                    .iter()
+                    .find(|other| other.durable.name == durable)
+                {
+                    Some(other) => self.repeat_of(&[other]).await,
+                    None => Scope::sequence(self.first_unsettled_sequence()),
+                },
             }),
         }
+    }
+
+    /// The durable that can have written the segments, or else the sequence after their last record.
+    fn way_to_continue(
+        &self,
+        neighbours: &[Neighbour],
+        last_named: u64,
+        last_stored: Option<u64>,
+    ) -> String {
+        let mut earlier = derived_durables(neighbours, self.settings.sink.name());
+        earlier.retain(|other| match last_stored {
+            // A durable that is further on has messages that the segments lack.
+            Some(last) => other.durable.ack_floor.stream_seq == last,
+            None => other.durable.delivered.stream_seq >= last_named,
+        });
+        if !earlier.is_empty() {
+            return self.continuation(&earlier);
+        }
+        let start = ConsumerSetting::Start(last_stored.map(|last| last.saturating_add(1)));
+        format!(
+            "to continue after the last stored message, use the earlier durable, or:\n  {}",
+            self.settings.location.advice(&[start])
+        )
     }
 
     /// Another durable writes another format to the same place, perhaps with its first object to come.
@@ -98,7 +133,7 @@ fn other_format(settings: &Settings, owner: &str) -> Harm {
     let destination = settings.sink_facts().destination;
     Harm {
         kind: HarmKind::OtherFormat,
-        mark: String::new(),
+        scope: Scope::Lasting,
         seen: format!(
             "the new durable writes {destination}, where {owner} its messages in another format, so it would \
              acknowledge them without writing"
@@ -108,27 +143,4 @@ fn other_format(settings: &Settings, owner: &str) -> Harm {
             settings.sink.name()
         ),
     }
-}
-
-/// The durables that can have written the segments, or else the sequence after their last record.
-fn ways_to_continue(
-    settings: &Settings,
-    neighbours: &[Neighbour],
-    last_named: u64,
-    last_stored: Option<u64>,
-) -> String {
-    let mut earlier = derived_durables(neighbours, settings.sink.name());
-    earlier.retain(|other| match last_stored {
-        // A durable that is further on has messages that the segments lack.
-        Some(last) => other.durable.ack_floor.stream_seq == last,
-        None => other.durable.delivered.stream_seq >= last_named,
-    });
-    if !earlier.is_empty() {
-        return continuations(&earlier, settings);
-    }
-    let start = match last_stored {
-        Some(last) => settings.location.start_setting(last.saturating_add(1)),
-        None => settings.location.start_setting("N"),
-    };
-    format!("to continue after the last stored message, use the earlier durable, or:\n  {start}")
 }

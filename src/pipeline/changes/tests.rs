@@ -4,7 +4,7 @@ use jetsink_config::{Environment, parse};
 use jetsink_diagnostics::FlagOrigin;
 use jetsink_jetstream::api::{ConsumerInfo, RECORD_KEY, StreamInfo};
 
-use super::destination::other_destination;
+use super::moved::describe_move;
 use super::*;
 
 const HEAD: &str =
@@ -22,7 +22,6 @@ pub(super) fn settings(text: &str) -> Settings {
 fn as_flags(mut settings: Settings, derives_durable: bool) -> Settings {
     settings.location.flags = Some(Box::new(FlagOrigin {
         derives_durable,
-        relative_path: None,
         init: "INIT".into(),
         file: "a.toml".into(),
         instruction: "run".into(),
@@ -256,65 +255,69 @@ fn a_long_record_has_digests_and_still_finds_each_loss() {
     assert!(losses(&wide(0..80, mask), &wide(0..80, "")).starts_with("no longer hidden"));
 }
 
-/// Where a pipeline's URL and its durable's name come from.
-#[derive(Clone, Copy, Debug)]
-enum SetUp {
-    UrlInFile,
-    UrlInSecret,
-    CopiedFileWithSecret,
-    DerivedFromFlags,
-    NamedInFlags,
-}
-
-fn has_moved(set_up: SetUp, sink: &str, urls: [&str; 2]) -> bool {
-    let [earlier, present] = urls.map(|url| {
-        let table = if sink == "http" { "" } else { ", table = 't'" };
+fn has_moved(is_written: bool, sink: &str, destinations: [&str; 2]) -> bool {
+    let [earlier, present] = destinations.map(|destination| {
+        let keys = match destination.split_once(' ') {
+            Some((url, table)) => format!("url = '{url}', table = '{table}'"),
+            None => format!("url = '{destination}'"),
+        };
         let mut settings = settings(&format!(
-            "sink = {{ type = '{sink}', {sink} = {{ url = '{url}'{table} }} }}"
+            "sink = {{ type = '{sink}', {sink} = {{ {keys} }} }}"
         ));
-        settings.consumer.durable = "named".into();
-        settings.has_written_url = matches!(set_up, SetUp::UrlInFile);
-        match set_up {
-            SetUp::DerivedFromFlags => as_flags(settings, true),
-            SetUp::NamedInFlags => as_flags(settings, false),
-            SetUp::UrlInFile | SetUp::UrlInSecret | SetUp::CopiedFileWithSecret => settings,
-        }
+        settings.has_written_url = is_written;
+        settings
     });
-    let (mut recorded, mut current) = (record_of(&earlier), PipelineRecord::of(&present));
-    if matches!(set_up, SetUp::CopiedFileWithSecret) {
-        recorded.file = Some("a.toml".into());
-        current.file = Some("b.toml".into());
-    }
-    other_destination(&recorded, &current, &present).is_some()
+    describe_move(
+        &record_of(&earlier),
+        &PipelineRecord::of(&present),
+        &present,
+    )
+    .is_some()
 }
 
 #[test]
-fn a_url_counts_whole_in_a_file_and_by_its_host_name_elsewhere() {
-    let set_ups = [
-        SetUp::UrlInFile,
-        SetUp::UrlInSecret,
-        SetUp::CopiedFileWithSecret,
-        SetUp::DerivedFromFlags,
-        SetUp::NamedInFlags,
-    ];
-    let (always, never) = ([true; 5], [false; 5]);
-    let unless_named = [true, false, true, true, false];
-    let only_in_file = [true, false, false, false, false];
+fn a_written_url_counts_whole_and_one_from_a_secret_by_its_host_name() {
+    let (always, never, if_written) = ([true; 2], [false; 2], [true, false]);
     #[rustfmt::skip]
     let cases = [
-        ("http", ["https://a/in?code=DE", "https://a/in?code=FR"], unless_named),
-        ("http", ["https://a/orders", "https://a/billing"], unless_named),
+        ("http", ["https://a/in?code=DE", "https://a/in?code=FR"], if_written),
+        ("http", ["https://a/orders", "https://a/billing"], if_written),
         ("http", ["https://a/in", "https://b/in"], always),
-        ("http", ["http://10.0.0.1/in", "http://10.0.0.2:81/in"], only_in_file),
-        ("http", ["http://localhost:1/in", "http://[::1]:2/in"], only_in_file),
+        ("http", ["http://10.0.0.1/in", "http://10.0.0.2:81/in"], if_written),
+        ("http", ["http://localhost:1/in", "http://127.0.0.1:1/in"], never),
         ("http", ["https://a/in?x=1&y=2", "https://u:p@a:443/in?y=2&x=1"], never),
-        ("postgres", ["postgres://db/shop", "postgres://db/other"], unless_named),
-        ("postgres", ["postgres://10.0.0.1/shop", "postgres://10.0.0.2/shop"], only_in_file),
-        ("postgres", ["postgres://db/shop", "postgresql://u:p@db:5432/shop?sslmode=require"], never),
+        ("postgres", ["postgres://db/shop t", "postgres://db/other t"], if_written),
+        ("postgres", ["postgres://db/shop t", "postgres://db/shop u"], always),
+        ("postgres", ["postgres://db/shop t", "postgres://db/shop public.t"], never),
+        ("postgres", ["postgres://10.0.0.1/shop t", "postgres://10.0.0.2/shop t"], if_written),
+        ("postgres", ["postgres://db/shop t", "postgresql://u:p@db:5432/shop?sslmode=require t"], never),
     ];
-    for (sink, urls, expected) in cases {
-        let found = set_ups.map(|set_up| has_moved(set_up, sink, urls));
-        assert_eq!(found, expected, "{urls:?}");
+    for (sink, destinations, expected) in cases {
+        let found = [true, false].map(|is_written| has_moved(is_written, sink, destinations));
+        assert_eq!(found, expected, "{destinations:?}");
+    }
+}
+
+#[test]
+fn only_the_loss_of_the_whole_filter_of_a_reachable_subject_counts() {
+    let (by_where, by_keep) = (
+        "transform.where = 'payload.a'",
+        "transform.rules = [{ keep = 'payload.b' }]",
+    );
+    let elsewhere = "transform.rules = [{ subject = 'b.>', keep = 'payload.b' }]";
+    for (earlier, present, is_lost) in [
+        (by_where, "", true),
+        (by_keep, "", true),
+        (by_keep, elsewhere, true),
+        (by_where, "transform.where = 'payload.c'", false),
+        (by_where, by_keep, false),
+        ("", by_where, false),
+        (elsewhere, "", false),
+    ] {
+        let harms = harms_on("a.>", &record_of(&settings(earlier)), &settings(present));
+        let kinds = Vec::from_iter(harms.iter().map(|harm| harm.kind));
+        let expected = Vec::from_iter(is_lost.then_some(HarmKind::FilterLost));
+        assert_eq!(kinds, expected, "{earlier} -> {present}");
     }
 }
 
@@ -332,24 +335,17 @@ fn flags_that_repeat_a_file_do_not_turn_its_columns_into_their_own() {
 }
 
 #[test]
-fn a_token_accepts_only_its_loss_on_its_durable_whatever_the_subjects_of_the_stream() {
+fn an_entry_accepts_only_its_own_path() {
     let recorded = record_of(&rules("{ mask = ['payload.a', 'payload.b'] }"));
-    let (mut partly, mut wholly) = (rules("{ mask = ['payload.a'] }"), rules(""));
-    let token = harms_on("a.>", &recorded, &partly)[0].token(&partly.consumer);
-    // Users keep tokens in their files.
-    assert_eq!(token, "mask_lost:b09491");
-    partly.consumer.accept = vec!["unused".into(), token];
-    wholly.consumer.accept.clone_from(&partly.consumer.accept);
-    let passes = |subject, settings: &Settings| {
-        Refusal::unless_accepted(harms_on(subject, &recorded, settings), settings).is_ok()
+    let refusal = |list| {
+        let mut settings = rules(list);
+        settings.consumer.accept = vec!["mask_lost:b09491".into(), "mask_lost:payload.b".into()];
+        Refusal::unless_accepted(harms_on("a.>", &recorded, &settings), &settings).err()
     };
-    assert!(passes("a.>", &partly) && passes("b.*", &partly));
-    assert!(!passes("a.>", &wholly));
-
-    partly.consumer.durable.push_str("-1");
-    assert!(!passes("a.>", &partly));
-    partly.consumer.partition = Some(1);
-    assert!(passes("a.>", &partly));
+    assert_eq!(refusal("{ mask = ['payload.a'] }"), None);
+    let text = refusal("").unwrap().to_string();
+    let advice = r#"accept = ["mask_lost:b09491", "mask_lost:payload.b", "mask_lost:payload.a"]"#;
+    assert!(text.contains(advice), "{text}");
 }
 
 #[test]

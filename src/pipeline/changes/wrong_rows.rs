@@ -4,6 +4,7 @@
 use jetsink_config::Settings;
 use jetsink_sinks_contract::deletes::CollectionDelete;
 
+use super::acceptance::Scope;
 use super::harm::{Harm, HarmKind};
 
 pub(super) fn harms(settings: &Settings) -> Vec<Harm> {
@@ -12,7 +13,7 @@ pub(super) fn harms(settings: &Settings) -> Vec<Harm> {
     if has_key && settings.gate.transform.filter_leaves_old_rows() {
         harms.push(Harm {
             kind: HarmKind::OldRowsKept,
-            mark: String::new(),
+            scope: Scope::Lasting,
             seen: "transform.where (--where) can skip the newest message of a key, and the sink would keep the older values"
                 .to_owned(),
             remedy: "to delete such a key, use a rule with keep and otherwise = \"delete\" instead \
@@ -23,7 +24,7 @@ pub(super) fn harms(settings: &Settings) -> Vec<Harm> {
     if settings.may_mix_source_tables() {
         harms.push(Harm {
             kind: HarmKind::SourceTablesMixed,
-            mark: String::new(),
+            scope: Scope::Lasting,
             seen: "the key reads change events of any subject, so rows of several source tables would replace each \
                 other where their keys are equal"
                 .to_owned(),
@@ -35,7 +36,7 @@ pub(super) fn harms(settings: &Settings) -> Vec<Harm> {
     if let Some(CollectionDelete { seen, remedy }) = settings.sink_facts().deletes.of_collection {
         harms.push(Harm {
             kind: HarmKind::DeletesAll,
-            mark: String::new(),
+            scope: Scope::Lasting,
             seen,
             remedy,
         });

@@ -29,6 +29,8 @@ pub struct Abilities<'a> {
     pub message_list: Option<&'a dyn MessageList>,
     pub overwriting: Option<&'a dyn Overwriting>,
     pub gateway: Option<&'a dyn GatewayClient>,
+    /// The check of the destination tells whether its table, index or topic is gone.
+    pub notices_loss: bool,
     /// Keys that users expect and the sink lacks, each with what to do instead.
     pub unsupported_keys: &'static [(&'static [&'static str], &'static str)],
     /// What a new pipeline with these settings could do better.

@@ -2,12 +2,12 @@
 //! not even where they read like a sentence. They can have secrets, and must never be shown.
 
 use std::net::IpAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use jetsink_base::value::Url;
 
-use super::Address;
-use super::facts::{FactsContext, LateWrite, SinkFacts};
+use super::facts::{FactsContext, SinkFacts};
+use super::{Address, DestinationName};
 use crate::url::UrlSettings;
 
 /// Is equal for two spellings of one destination, whatever their login.
@@ -15,25 +15,47 @@ pub struct SinkAddress {
     sink: &'static str,
     /// `None` if the URL cannot be read.
     parts: Option<Vec<String>>,
+    /// The part that names the table or the topic, whatever its server.
+    within: String,
+    /// The name in an acceptance. It is no part of the digests.
+    pub name: DestinationName,
+    /// Whether the sink has the setting `url`.
+    pub has_url: bool,
     url: Option<Url>,
     /// The URL as [`FactsContext::url_identity`] gives it.
     url_identity: Option<String>,
-    /// The URL's query chooses the destination, as that of a webhook does.
-    counts_query: bool,
     /// Only the sink knows where it writes, so equal addresses prove nothing.
     pub is_unknown: bool,
 }
 
 impl SinkAddress {
     /// An address without a URL.
-    pub const fn new(sink: &'static str, parts: Vec<String>) -> Self {
+    pub fn new(sink: &'static str, parts: Vec<String>) -> Self {
         Self {
             sink,
             parts: Some(parts),
+            within: String::new(),
+            name: DestinationName::new(sink, ""),
+            has_url: false,
             url: None,
             url_identity: None,
-            counts_query: false,
             is_unknown: false,
+        }
+    }
+
+    /// Says at which `server` the destination is, and what names it `within` that.
+    pub fn at(self, server: &str, within: String) -> Self {
+        Self {
+            name: DestinationName::new(server, &within),
+            within,
+            ..self
+        }
+    }
+
+    pub fn named(self, name: Option<DestinationName>) -> Self {
+        Self {
+            name: name.unwrap_or(self.name),
+            ..self
         }
     }
 
@@ -46,12 +68,12 @@ impl SinkAddress {
 
     /// A local path, and what names the destination there.
     pub fn of_path(sink: &'static str, path: &Path, rest: Option<String>) -> Self {
-        let absolute = Address::new(&format!("file:{}", path.display()), "").path();
+        let written = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+        let written: PathBuf = written.components().collect();
+        let within = rest.clone().unwrap_or_default();
         Self {
-            parts: absolute
-                .ok()
-                .map(|path| [path].into_iter().chain(rest).collect()),
-            ..Self::new(sink, Vec::new())
+            parts: resolved(path).map(|path| [path].into_iter().chain(rest).collect()),
+            ..Self::new(sink, Vec::new()).at(&written.to_string_lossy(), within)
         }
     }
 
@@ -64,13 +86,14 @@ impl SinkAddress {
     ) -> Self {
         let identity = pipeline.url_identity;
         let url = settings.current_url().ok();
+        let name = url.as_ref();
+        let name = name.and_then(|url| DestinationName::of_url(url, &rest));
         Self {
-            sink,
-            parts: url.as_ref().map(|url| vec![identity(url), rest]),
+            parts: url.as_ref().map(|url| vec![identity(url), rest.clone()]),
+            has_url: true,
             url_identity: url.as_ref().filter(|url| !url.is_not_set()).map(identity),
             url: url.filter(|url| !url.is_not_set()),
-            counts_query: false,
-            is_unknown: false,
+            ..Self::new(sink, Vec::new()).at(sink, rest).named(name)
         }
     }
 
@@ -91,12 +114,8 @@ impl SinkAddress {
             Some(parts)
         };
         Self {
-            sink,
             parts: url.as_ref().and_then(parts_of),
-            url_identity: url.as_ref().filter(|url| !url.is_not_set()).map(identity),
-            url: url.filter(|url| !url.is_not_set()),
-            counts_query: true,
-            is_unknown: false,
+            ..Self::of_server(sink, settings, String::new(), pipeline)
         }
     }
 
@@ -120,14 +139,9 @@ impl SinkAddress {
         Some(address.replace("\npublic.", "\n"))
     }
 
-    /// Without the host and the port of the URL.
-    pub fn route(&self) -> Option<String> {
-        let url = self.url.as_ref()?;
-        let parsed = url::Url::parse(url.expose()).ok()?;
-        Some(
-            self.whole()?
-                .replace(self.url_identity.as_ref()?, parsed.path()),
-        )
+    /// Without the server.
+    pub fn within(&self) -> String {
+        format!("{}\n{}", self.sink, self.within).replace("\npublic.", "\n")
     }
 
     /// The name of the host in the URL. `None` for an IP address and for `localhost`, which say where
@@ -141,23 +155,23 @@ impl SinkAddress {
 
     /// The URL without its login and the options of a driver.
     pub fn url(&self) -> Option<String> {
-        if self.counts_query {
-            return self.whole();
-        }
         self.url_identity.clone()
     }
 }
 
+fn resolved(path: &Path) -> Option<String> {
+    let address = format!("file:{}", path.display());
+    Address::new(&address, "").path().ok()
+}
+
 impl SinkFacts {
-    /// The address of a ledger, or of a destination that has one record for each key.
-    pub fn keyed_address(&self) -> Option<String> {
-        // A URL or a retained topic has a last value too, but cannot be seen to vanish.
-        let has_log = self.address.url.is_none();
-        let is_keyed =
-            self.key.is_some() || (has_log && self.late_write == LateWrite::ReplacesTarget);
-        let address = self.address.whole()?;
-        (is_keyed || self.has_ledger())
-            .then(|| address + self.ledger.as_deref().unwrap_or_default())
+    /// The local directory or file, with its links resolved.
+    pub fn resolved_path(&self) -> Option<String> {
+        resolved(self.kind.local_path()?)
+    }
+
+    pub fn address_of_ledger(&self) -> Option<String> {
+        Some(self.address.whole()? + self.ledger.as_ref()?)
     }
 
     /// What the addresses of all ledgers that jetsink proposes for one table have in common. Their names

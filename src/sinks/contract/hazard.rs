@@ -20,6 +20,18 @@ pub enum Hazard {
     },
     /// A statement stores a time in UTC in a `timestamp` column, and the session has another zone.
     ShiftedTimes { table: String, column: String },
+    /// A crash of PostgreSQL empties these tables.
+    Unlogged {
+        tables: Vec<String>,
+        /// The SQL that mends them.
+        repair: String,
+    },
+    /// The table has no column in which jetsink can mark a deleted row.
+    UnmarkedDeletes {
+        table: String,
+        /// The SQL that adds it. `None` if another column has its name.
+        repair: Option<String>,
+    },
     /// A Parquet column would get another type than it has in the newest object.
     OtherType {
         column: String,

@@ -7,7 +7,7 @@
 //! | file | what it holds |
 //! |---|---|
 //! | `settings.rs`, `input.rs` | checking and opening a sink; what it would send for a message |
-//! | `facts.rs`, `address.rs`, `deletes.rs`, `misreading.rs` | what a sink states about itself |
+//! | `facts.rs`, `address.rs`, `destination_name.rs`, `deletes.rs`, `misreading.rs` | what a sink states about itself |
 //! | `abilities.rs` | a small trait for each thing that only some sinks can do |
 //! | `shorthand.rs`, `url.rs` | a destination as `--to` names it; the setting `url` and its secret forms |
 //! | `read_back.rs`, `archive.rs`, `file_destination.rs`, `message_list.rs` | reading what a destination has |
@@ -19,6 +19,7 @@ mod address;
 pub mod archive;
 mod copy_route;
 pub mod deletes;
+mod destination_name;
 pub mod facts;
 mod file_destination;
 pub mod hazard;
@@ -37,6 +38,7 @@ pub mod url;
 pub use abilities::Abilities;
 pub use address::SinkAddress;
 pub use copy_route::CopyRoute;
+pub use destination_name::DestinationName;
 pub use facts::{
     BatchDefaults, CommandFacts, DeliveryNeeds, DestinationKind, ExclusiveUse, KeyOrder, LateWrite,
     RecordKey, Sharing, WrittenIn,

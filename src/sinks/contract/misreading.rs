@@ -26,9 +26,9 @@ impl Misreading {
 /// What a correction changes of the things that a durable records.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Corrected {
-    /// The address, apart from its URL.
     Address,
-    Url,
+    /// The command, which then has this program.
+    Program(&'static str),
     /// One of the [decisive settings](super::SinkFacts::decisive_settings).
     Setting(String),
 }

@@ -85,9 +85,11 @@ pub struct DestinationCheck {
     /// not at all.
     pub remembers_for: Option<Duration>,
     /// The destinations that the sink would create or that never had a record, such as
-    /// `table orders`, unless a template names them. `jetsink check` warns if the durable has
-    /// settled messages.
+    /// `table orders`, unless a template names them. A pipeline whose durable has settled
+    /// messages holds instead.
     pub to_be_created: Vec<String>,
+    /// What the check has found, without a search of its own, to lose acknowledged data.
+    pub hazards: Vec<super::hazard::Hazard>,
     /// Tries messages against the types that the tables have.
     pub rows: RowCheck,
     /// The table exists, and has the columns that jetsink creates without the setting `columns`.

@@ -28,8 +28,6 @@ pub struct Forms {
     pub form: &'static str,
     /// What can stand before the first colon. An empty text stands for a path, and `-` for itself.
     pub schemes: &'static [&'static str],
-    /// An address without `://` is a local path.
-    pub is_local: bool,
     /// A path chooses this sink if `--format` has this value.
     pub format_of_paths: Option<&'static str>,
     pub formats: &'static [FormatKeys],
@@ -51,7 +49,6 @@ impl Forms {
         Self {
             form,
             schemes,
-            is_local: false,
             format_of_paths: None,
             formats: &[],
             has_directories: false,

@@ -97,6 +97,10 @@ impl Indices {
             return Ok(known.prepared(members));
         }
         let is_missing = members.is_empty();
+        // The review of a start decides whether an index that has had documents may begin again.
+        if is_missing && known.is_some() && settings.index.is_fixed() {
+            return Err(RequestError::Index("is gone".into()));
+        }
         if is_missing {
             create(cluster, settings, name).await?;
             self.announce_new_index(settings, name);

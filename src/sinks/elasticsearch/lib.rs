@@ -12,6 +12,7 @@ mod cluster;
 mod credentials;
 mod document;
 mod error;
+mod expired;
 mod field;
 mod index_name;
 mod indices;
@@ -37,13 +38,15 @@ use std::sync::Arc;
 
 use jetsink_base::clock::Timestamp;
 use jetsink_delivery::{
-    BoxFuture, Guarantee, Memory, Sink, SinkNotice, SinkProfile, Turn, WriteBatch, WriteReport,
+    BoxFuture, ExpiredMessages, Guarantee, Memory, Sink, SinkNotice, SinkProfile, Turn, WriteBatch,
+    WriteReport,
 };
 use jetsink_disposition::Fault;
 use jetsink_message::envelope::{Identity, SourceNames};
 use jetsink_sinks_kit::driver;
 
 use self::cluster::{Cluster, Connection};
+use self::error::RequestError;
 use self::indices::Indices;
 use self::response::DivertedDocuments;
 use self::writer::BulkWriter;
@@ -144,6 +147,14 @@ impl Memory for ElasticsearchSink {
             let (cluster, stream) = (self.cluster().ok()?, &self.source.stream);
             let count = lookup::count(&cluster, &self.settings, stream, sequences, stored_at).await;
             lookup::empty_if_unreadable(count).ok()
+        })
+    }
+
+    fn delete_expired(&self, messages: ExpiredMessages) -> BoxFuture<'_, Result<u64, Fault>> {
+        Box::pin(async move {
+            let (cluster, stream) = (self.cluster()?, &self.source.stream);
+            let deleted = expired::delete(&cluster, &self.settings, stream, messages).await;
+            deleted.map_err(RequestError::into_cluster_fault)
         })
     }
 }

@@ -545,6 +545,7 @@ impl SinkSettings for ElasticsearchSettings {
             shorthand: Some(self),
             audit: Some(self),
             table: Some(self),
+            notices_loss: true,
             advice: self.search_advice(),
             ..Abilities::default()
         }

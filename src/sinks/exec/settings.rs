@@ -15,8 +15,8 @@ use jetsink_sinks_contract::deletes::DeleteHandling;
 use jetsink_sinks_contract::misreading::{Corrected, Misreading};
 use jetsink_sinks_contract::{
     Abilities, BatchDefaults, CommandFacts, DeliveryNeeds, DestinationCheck, DestinationKind,
-    FactsContext, KeyOrder, LateWrite, OpenError, Sharing, SinkAddress, SinkFacts, SinkInput,
-    SinkSettings, WrittenIn,
+    DestinationName, FactsContext, KeyOrder, LateWrite, OpenError, Sharing, SinkAddress, SinkFacts,
+    SinkInput, SinkSettings, WrittenIn,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -173,7 +173,9 @@ impl SinkSettings for ExecSettings {
     fn facts(&self, pipeline: &FactsContext<'_>) -> SinkFacts {
         SinkFacts {
             destination: self.destination(),
-            address: SinkAddress::new("exec", self.command.clone()),
+            address: SinkAddress::new("exec", self.command.clone()).named(Some(
+                DestinationName::of_command(&self.program_name(), &self.command),
+            )),
             kind: DestinationKind::Command(CommandFacts {
                 variables: self.variables(),
                 passed_variables: self.pass_environment.clone(),
@@ -260,9 +262,14 @@ impl SinkSettings for ExecSettings {
 
 impl ExecSettings {
     /// Without the arguments, where somebody may have put a password.
-    fn destination(&self) -> String {
+    /// Without what may follow it by mistake.
+    fn program_name(&self) -> String {
         let program = self.shown_program();
-        let program = program.split(' ').next().unwrap_or_default();
+        program.split(' ').next().unwrap_or_default().to_owned()
+    }
+
+    fn destination(&self) -> String {
+        let program = self.program_name();
         if self.each_message {
             format!("to the command {program}")
         } else {
@@ -276,7 +283,7 @@ impl ExecSettings {
         Some(Misreading {
             seen: format!("the command {}", syntax.problem()),
             remedy: syntax.remedy(written_in),
-            corrects: Corrected::Address,
+            corrects: Corrected::Program("sh"),
         })
     }
 }

@@ -8,7 +8,6 @@ use super::settings::FileSettings;
 impl Shorthand for FileSettings {
     fn forms(&self) -> Forms {
         Forms {
-            is_local: true,
             has_directories: true,
             own_part_keys: &["directory"],
             formats: &[

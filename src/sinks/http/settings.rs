@@ -505,7 +505,7 @@ impl HttpSettings {
                 "sink.http.url has braces that name a field, but they would be sent as text because the URL {cause}"
             ),
             remedy,
-            corrects: Corrected::Url,
+            corrects: Corrected::Address,
         })
     }
 }

@@ -13,9 +13,9 @@ use jetsink_message::record::{PayloadMode, Record};
 use jetsink_sinks_contract::abilities::{Auditable, Tabular};
 use jetsink_sinks_contract::deletes::DeleteHandling;
 use jetsink_sinks_contract::{
-    Abilities, BatchDefaults, DeliveryNeeds, DestinationCheck, DestinationKind, FactsContext,
-    KeyOrder, LateWrite, OpenError, ReadBack, ReadBackError, Sharing, SinkAddress, SinkFacts,
-    SinkSettings, TableOutline, TableRows,
+    Abilities, BatchDefaults, DeliveryNeeds, DestinationCheck, DestinationKind, DestinationName,
+    FactsContext, KeyOrder, LateWrite, OpenError, ReadBack, ReadBackError, Sharing, SinkAddress,
+    SinkFacts, SinkSettings, TableOutline, TableRows,
 };
 use jetsink_sinks_parquet::{
     BUILTIN_COLUMNS, IDENTITY_COLUMNS, ParquetEncoder, check_columns, outline,
@@ -154,6 +154,14 @@ impl IcebergSettings {
         let (table, catalog) = (self.catalog.table_name(), &self.catalog.catalog);
         format!("into the Iceberg table {table} of {catalog}")
     }
+
+    fn address(&self) -> SinkAddress {
+        let (table, catalog) = (self.catalog.table_name().to_string(), &self.catalog.catalog);
+        let of_server = DestinationName::of_url(catalog, &table);
+        SinkAddress::new("iceberg", vec![self.frozen_address()])
+            .at(&catalog.to_string(), table)
+            .named(of_server)
+    }
 }
 
 impl SinkSettings for IcebergSettings {
@@ -177,7 +185,7 @@ impl SinkSettings for IcebergSettings {
         let catalog_file = self.catalog.file().map(ToOwned::to_owned);
         SinkFacts {
             destination: self.catalog.destination(),
-            address: SinkAddress::new("iceberg", vec![self.frozen_address()]),
+            address: self.address(),
             kind: catalog_file.map_or(DestinationKind::Plain, DestinationKind::CatalogFile),
             sharing: Sharing::Shared,
             has_lasting_effects: false,
@@ -212,6 +220,7 @@ impl SinkSettings for IcebergSettings {
             shorthand: Some(self),
             audit: Some(self),
             table: Some(self),
+            notices_loss: true,
             unsupported_keys: &[(
                 &["key", "delete_when", "rows", "parent_key"],
                 "remove it: the iceberg sink appends one row for each message; a view can show the \

@@ -12,7 +12,6 @@ const CATALOG_FILE: &str = "catalog.db";
 impl Shorthand for IcebergSettings {
     fn forms(&self) -> Forms {
         Forms {
-            is_local: true,
             ..Forms::new(
                 "iceberg:DIRECTORY (or iceberg:URL of a REST catalog)",
                 &["iceberg"],

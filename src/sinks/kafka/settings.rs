@@ -384,9 +384,11 @@ impl SinkSettings for KafkaSettings {
         let misread_key = |key| {
             Misreading::of_template("sink.kafka.key", key, Corrected::Setting(key_setting(key)))
         };
+        let first_broker = self.brokers.split(',').next().unwrap_or_default().trim();
         SinkFacts {
             destination: format!("into Kafka topic {} at {}", self.topic, self.brokers),
-            address: SinkAddress::new("kafka", vec![self.topic.to_string()]),
+            address: SinkAddress::new("kafka", vec![self.topic.to_string()])
+                .at(&format!("kafka://{first_broker}"), self.topic.to_string()),
             kind: DestinationKind::Cluster {
                 brokers: self.brokers.clone(),
             },
@@ -427,6 +429,7 @@ impl SinkSettings for KafkaSettings {
             shorthand: Some(self),
             overwriting: Some(self),
             message_list: Some(self),
+            notices_loss: true,
             ..Abilities::default()
         }
     }

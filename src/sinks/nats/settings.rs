@@ -234,6 +234,10 @@ impl SinkSettings for NatsSettings {
             address: SinkAddress::new(
                 "nats",
                 vec![self.frozen_address(), self.subject.to_string()],
+            )
+            .at(
+                &self.server_name(),
+                format!("{}/{}", self.stream, self.subject),
             ),
             kind: self.destination_kind(),
             sharing: Sharing::Shared,
@@ -268,6 +272,7 @@ impl SinkSettings for NatsSettings {
         Abilities {
             shorthand: Some(self),
             overwriting: Some(self),
+            notices_loss: true,
             ..Abilities::default()
         }
     }
@@ -342,6 +347,16 @@ impl NatsSettings {
                 format!("{}.STREAM.INFO.{}", api.prefix(), self.stream),
             ],
         }
+    }
+
+    /// As the beginning of an address of `--to`.
+    fn server_name(&self) -> String {
+        let first = self
+            .servers
+            .first()
+            .map(|server| server_url::redact(server));
+        let other = self.context.clone().or(first);
+        other.unwrap_or_else(|| "stream:".to_owned())
     }
 
     fn destination(&self) -> String {

@@ -1,6 +1,7 @@
 //! The statements that inspect and prepare a table.
 
 use jetsink_diagnostics::Finding;
+use jetsink_sinks_contract::hazard::Hazard;
 use jetsink_sinks_contract::sql::failure::SqlFailure;
 use jetsink_sinks_table::lifecycle::TableInspector;
 use jetsink_sinks_table::{SqlSettings, TableLayout, TableSchema, quoted};
@@ -116,5 +117,9 @@ impl TableInspector for Inspection<'_> {
         Ok(self
             .schema
             .warnings(&self.settings.table.table, &self.layout()))
+    }
+
+    fn hazard(&self) -> Option<Hazard> {
+        self.schema.hazard()
     }
 }

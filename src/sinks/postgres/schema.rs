@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 
 use jetsink_diagnostics::{Code, Finding};
+use jetsink_sinks_contract::hazard::Hazard;
 use jetsink_sinks_table::{
     NormalForm, TableColumn, TableLayout, TableProblem, TableSchema, literal, nullable_warning,
     qualified, quoted,
@@ -152,40 +153,28 @@ impl Schema {
     }
 
     /// What can lose rows in a crash.
-    pub(super) fn durability_warnings(&self) -> Vec<Finding> {
-        let mut warnings = Vec::new();
-        if self.is_fsync_off {
-            let description = "fsync is off at the PostgreSQL server: a power cut loses rows that jetsink has acknowledged";
-            warnings.push(Finding::warning(
+    pub(super) fn durability_warning(&self) -> Option<Finding> {
+        self.is_fsync_off.then(|| {
+            Finding::warning(
                 Code::SinkTable,
-                description,
+                "fsync is off at the PostgreSQL server: a power cut loses rows that jetsink has acknowledged",
                 "set fsync = on in postgresql.conf",
-            ));
-        }
-        if !self.unlogged.is_empty() {
-            let description = format!(
-                "table {} is UNLOGGED: a crash of PostgreSQL removes all its rows, also those that jetsink has acknowledged",
-                self.unlogged.join(", ")
-            );
-            let sql: Vec<_> = self
-                .unlogged
-                .iter()
-                .map(|table| format!("ALTER TABLE {table} SET LOGGED;"))
-                .collect();
-            warnings.push(
-                TableProblem {
-                    description,
-                    sql: sql.join(" "),
-                }
-                .finding("run"),
-            );
-        }
-        warnings
+            )
+        })
+    }
+
+    pub(super) fn hazard(&self) -> Option<Hazard> {
+        let repairs = self.unlogged.iter();
+        let repairs = repairs.map(|table| format!("ALTER TABLE {table} SET LOGGED;"));
+        (!self.unlogged.is_empty()).then(|| Hazard::Unlogged {
+            tables: self.unlogged.clone(),
+            repair: Vec::from_iter(repairs).join(" "),
+        })
     }
 
     /// What can lose or double rows later, although jetsink can write.
     pub(super) fn warnings(&self, name: &str, layout: &TableLayout) -> Vec<Finding> {
-        let mut warnings = self.durability_warnings();
+        let mut warnings = Vec::from_iter(self.durability_warning());
         if let Some(column) = self
             .table
             .as_ref()

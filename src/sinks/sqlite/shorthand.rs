@@ -8,7 +8,6 @@ use super::settings::SqliteSettings;
 impl Shorthand for SqliteSettings {
     fn forms(&self) -> Forms {
         Forms {
-            is_local: true,
             ..Forms::new("sqlite:FILE", &["sqlite"])
         }
     }

@@ -7,6 +7,7 @@
 use jetsink_base::value::DataType;
 use jetsink_diagnostics::{Code, Finding};
 use jetsink_message::record::FieldPath;
+use jetsink_sinks_contract::hazard::Hazard;
 
 use super::column_type::ColumnType;
 use super::dialect::Dialect;
@@ -70,6 +71,13 @@ impl TableLayout {
         self.column_of(&ColumnSource::Deleted).is_some()
     }
 
+    /// Returns the assignments of an `UPDATE` that clear a deleted row, each followed by a comma.
+    pub(crate) fn clearing_assignments(&self) -> String {
+        let columns = self.columns.iter();
+        let cleared = columns.filter(|column| self.delete_clears(column));
+        String::from_iter(cleared.map(|column| format!("{} = NULL, ", quoted(&column.name))))
+    }
+
     /// Fits the two optional columns to the table, which is `None` if it is to be created: `deleted`,
     /// which only `parent_key` requires, and then the message's time. They are the last values of
     /// encoded rows, so the time keeps its position only behind all others.
@@ -123,12 +131,10 @@ impl Dialect<'_> {
             {
                 findings.push(problem.finding("run"));
             }
-            findings.extend(if layout.marks_deleted() {
+            if layout.marks_deleted() {
                 let view = (self.syntax.table_name)(&format!("{setting}_current"));
-                self.view_and_cleanup_advice(name, &view, layout).into()
-            } else {
-                vec![self.missing_flag_finding(name, table)]
-            });
+                findings.extend(self.view_and_cleanup_advice(name, &view, layout));
+            }
         }
         findings
     }
@@ -187,22 +193,28 @@ impl Dialect<'_> {
         )
     }
 
-    fn missing_flag_finding(&self, name: &str, table: Option<&TableSchema>) -> Finding {
-        let description = format!(
-            "table {name} has no boolean column {DELETED} for jetsink, so a delete only sets the \
-             values of its row to NULL"
-        );
-        if table.is_some_and(|table| table.column(DELETED).is_some()) {
-            return Finding::info(Code::SinkTable, description);
-        }
+    /// Returns the hazard if a delete would leave a row that looks alive. Whoever has configured a
+    /// column `deleted` has decided what it means. `layout` must come from [`TableLayout::for_table`].
+    pub(crate) fn unmarked_deletes(
+        &self,
+        name: &str,
+        table: Option<&TableSchema>,
+        layout: &TableLayout,
+    ) -> Option<Hazard> {
+        let writes_flag = layout
+            .names()
+            .any(|name| name.eq_ignore_ascii_case(DELETED));
+        let table = table.filter(|_| layout.has_deletes && !writes_flag)?;
         let type_name = (self.sql_type)(&DataType::Boolean, false);
-        let column = quoted(DELETED);
-        advice(
-            description,
-            format!(
-                "to mark deleted rows, run: ALTER TABLE {name} ADD COLUMN {column} {type_name};"
-            ),
-        )
+        let sql = format!(
+            "ALTER TABLE {name} ADD COLUMN {} {type_name};",
+            quoted(DELETED)
+        );
+        let is_name_free = table.column(DELETED).is_none();
+        Some(Hazard::UnmarkedDeletes {
+            table: name.to_owned(),
+            repair: is_name_free.then(|| (self.syntax.for_operator)(&sql)),
+        })
     }
 
     /// Returns two suggestions with their SQL: a view that hides deleted rows, and a statement that

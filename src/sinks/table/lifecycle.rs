@@ -6,6 +6,7 @@ use jetsink_diagnostics::Finding;
 use jetsink_disposition::Fault;
 use jetsink_jetstream::preflight::DestinationHistory;
 use jetsink_sinks_contract::DestinationCheck;
+use jetsink_sinks_contract::hazard::Hazard;
 use jetsink_sinks_contract::sql::failure::SqlFailure;
 use tokio::time::timeout;
 
@@ -71,6 +72,11 @@ pub trait TableInspector: Send {
     /// Returns this database's own warnings about a writable table that can still lose, duplicate
     /// or refuse rows.
     fn warnings(&mut self) -> impl Future<Output = Result<Vec<Finding>, SqlFailure>> + Send;
+
+    /// Returns why this database would lose the table's acknowledged rows, if it would.
+    fn hazard(&self) -> Option<Hazard> {
+        None
+    }
 }
 
 /// Compares the table with the settings, and changes nothing.
@@ -133,8 +139,13 @@ async fn compare(
     let settings = database.sink().table().clone();
     let added = dialect.simulate_additions(&name, database.table_mut(), &settings);
     let layout = database.layout();
+    let hazards = [
+        database.hazard(),
+        dialect.unmarked_deletes(&name, database.table(), &layout),
+    ];
     let mut check = DestinationCheck {
         findings: database.warnings().await?,
+        hazards: hazards.into_iter().flatten().collect(),
         past: DestinationHistory::New,
         ..DestinationCheck::default()
     };

@@ -153,10 +153,7 @@ impl TableLayout {
         parents: &[ParentVersion],
         deleted: &str,
     ) -> String {
-        let columns = self.columns.iter();
-        let cleared = columns.filter(|column| self.delete_clears(column));
-        let cleared = cleared.map(|column| format!("{} = NULL, ", quoted(&column.name)));
-        let cleared: String = cleared.collect();
+        let cleared = self.clearing_assignments();
         let flag = quoted(DELETED);
         let created = list(self.column_of(&ColumnSource::StreamCreated));
         let sequence = list(self.column_of(&ColumnSource::StreamSequence));

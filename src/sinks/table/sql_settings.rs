@@ -320,6 +320,7 @@ impl<S: SqlSettings + Clone> SinkSettings for Sql<S> {
             table: Some(self),
             sql: Some(self),
             message_list: Some(self),
+            notices_loss: true,
             ..Abilities::default()
         }
     }

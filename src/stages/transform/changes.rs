@@ -122,6 +122,14 @@ impl TransformSettings {
         })
     }
 
+    /// Whether a row can outlast newer messages of its key, on purpose or not.
+    pub fn can_leave_old_rows(&self) -> bool {
+        let skips_updates = |rule: &RuleSettings| {
+            rule.otherwise != Some(Otherwise::Delete) && rule.keep.as_ref().is_some_and(can_change)
+        };
+        self.filter_leaves_old_rows() || self.rules.iter().any(skips_updates)
+    }
+
     /// Whether `where` can leave an outdated row.
     pub fn filter_leaves_old_rows(&self) -> bool {
         self.filter.as_ref().is_some_and(can_change)

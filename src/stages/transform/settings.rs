@@ -568,6 +568,15 @@ impl TransformSettings {
         self.filter.is_some() || self.rules.iter().any(|rule| rule.keep.is_some())
     }
 
+    /// The subjects whose messages `where` or `keep` can skip.
+    pub fn filtered_subjects(&self) -> Vec<SubjectPattern> {
+        if self.filter.is_some() {
+            return vec![SubjectPattern::everything()];
+        }
+        let rules = self.rules.iter().filter(|rule| rule.keep.is_some());
+        rules.map(|rule| rule.subject.clone()).collect()
+    }
+
     /// Whether the transform has `keep` or `where`, and `allow_skip_loss` is off.
     pub fn needs_kept_source(&self) -> bool {
         !self.allow_skip_loss && self.has_filter()

@@ -79,11 +79,8 @@ async fn a_filter_that_would_keep_old_rows_needs_a_token() {
     let refused = shell.run(keyed).await;
     assert_eq!(refused.code, Some(78), "{}", refused.err);
     assert!(!shell.path("db").exists());
-    let mut words = refused.err.split([' ', '\n', '=', '"', '\'']);
-    let token = words.find(|word| word.starts_with("old_rows_kept:"));
-    let accepted = format!(
-        "{keyed} --set consumer.accept={}",
-        token.expect(&refused.err)
-    );
+    let advice = "--set consumer.accept=old_rows_kept";
+    assert!(refused.err.contains(advice), "{}", refused.err);
+    let accepted = format!("{keyed} {advice}");
     shell.run(&accepted).await.assert_success();
 }

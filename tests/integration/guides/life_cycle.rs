@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::examples::guide;
 use super::{SQLITE, blocks};
-use crate::commands::run::changes::support::{accepting_by_variable, token};
+use crate::commands::run::changes::support::{accepting_by_variable, entry};
 
 const ADA: &str = "ada@example.org";
 const TABLE: &str = "--stream ORDERS --to sqlite:orders.db";
@@ -136,10 +136,10 @@ async fn a_changed_and_then_removed_pipeline_leaves_only_its_dead_letters() {
     output(&shell, &start).await;
     let changed = shell.run("jetsink check --connect").await;
     assert_eq!(changed.code, Some(78));
-    let token = token(&changed.combined(), "mask_lost");
+    let listed = entry(&changed.combined(), "mask_lost");
     output(
         &shell,
-        &accepting_by_variable("jetsink consumer apply --yes", &token),
+        &accepting_by_variable("jetsink consumer apply --yes", &listed),
     )
     .await;
     let accepted = shell.run("jetsink run --until-end").await;

@@ -38,8 +38,9 @@ pub(crate) async fn record(release: &Release, program: &Program) {
 
 async fn record_pipeline(program: &Program, rig: &Rig, pipeline: Pipeline) {
     let mut settings = pipeline.settings(rig);
-    // The rules of the command leave out some subjects of the stream.
-    settings.set("consumer.accept", vec!["subjects_unmasked:d205bc"]);
+    // The rules of the command leave out some subjects of the stream. 0.11.0 needs the digest.
+    let accepted = vec!["subjects_unmasked:d205bc", "subjects_unmasked:orders.>"];
+    settings.set("consumer.accept", accepted);
     let durable = pipeline.durable();
     program.write("jetsink.toml", settings.text());
     let init = "dlq init -c jetsink.toml";

@@ -15,13 +15,14 @@ use crate::release::Release;
 use crate::stored::ALL;
 
 /// These fields of a record depend on the directory in which the pipeline runs.
-const LOCATION_FIELDS: [&str; 8] = [
+const LOCATION_FIELDS: [&str; 9] = [
     "address",
     "destination",
     "directory",
     "file",
     "keyed",
     "mount",
+    "path",
     "place",
     "relative",
 ];

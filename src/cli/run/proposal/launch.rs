@@ -47,7 +47,7 @@ impl Launch<'_> {
         overrides: &BTreeMap<String, Value>,
         is_fresh: bool,
     ) -> Done {
-        let tokens = draft.for_run().load()?.settings.consumer.accept;
+        let accepted = draft.for_run().load()?.settings.consumer.accept;
         let error = match std::env::current_exe() {
             Ok(program) => {
                 let mut command = Command::new(program);
@@ -63,8 +63,11 @@ impl Launch<'_> {
                 for (key, value) in overrides {
                     command.env(variable_of(key), text_of(value));
                 }
-                if !tokens.is_empty() {
-                    command.env("JETSINK_CONSUMER__ACCEPT", tokens.join(","));
+                if !accepted.is_empty() {
+                    command.env(
+                        "JETSINK_CONSUMER__ACCEPT",
+                        Value::from(accepted).to_string(),
+                    );
                 }
                 command.exec()
             }

@@ -13,7 +13,7 @@ use jetsink_operations::setup::columns::{
 };
 use jetsink_operations::setup::flags::given::GivenFlags;
 use jetsink_operations::setup::flags::{Document, Draft, Survey};
-use jetsink_pipeline::changes::{LoadError, PipelineRecord};
+use jetsink_pipeline::changes::PipelineRecord;
 use jetsink_sinks_contract::ReadBackError;
 use jetsink_sinks_contract::sql::catalog::ExistingTable;
 
@@ -21,7 +21,7 @@ use super::question::{self, FileDraft};
 use super::{ProposalFlags, default_table};
 use crate::flags::{DocumentChecks as _, DraftChecks as _, PipelineFlags, Report as _};
 use crate::init::{self, ProposalRequest};
-use crate::run::{Arguments, load_again};
+use crate::run::Arguments;
 use crate::{
     CommandConnection, EXIT_CONFIG, EXIT_UNAVAILABLE, block_on, fail, output, refuse, unavailable,
 };
@@ -38,10 +38,6 @@ pub(super) fn save(
     let survey = draft.survey(&CommandConnection::new("setup")?)?;
     let survey = survey.map_err(|error| error.report())?;
     let settings = draft.for_run().load()?.settings;
-    if is_load && survey.durable.is_none() {
-        let durable = settings.consumer.durable;
-        return Err(load_again::report(&LoadError::NoDurable(durable)));
-    }
     ColumnProposer::open(&settings).map_err(refuse)?;
     match read_table(&settings)? {
         Some(table) if has_builtin_columns(&table) => {

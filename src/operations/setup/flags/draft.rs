@@ -1,7 +1,7 @@
 //! The configuration that the flags stand for.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use jetsink_base::secret::Secret;
 use jetsink_base::text::shell_word;
@@ -36,8 +36,6 @@ pub struct Draft {
     pub may_lack_columns: bool,
     /// The name of the sink, and its destination. `None` for a watcher.
     pub sink: Option<(&'static str, Destination)>,
-    /// The path in `--to`, if it is relative.
-    pub relative_path: Option<PathBuf>,
     /// The value of `--format`.
     pub format: Option<String>,
     pub dead_letter: String,

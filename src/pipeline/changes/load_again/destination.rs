@@ -1,5 +1,5 @@
-//! Decides what a load must do about its destination: nothing, forget its list of messages, ask for a
-//! token, or stop.
+//! Decides what a load must do about its destination: nothing, forget its list of messages, ask for an
+//! acceptance, or stop.
 
 use std::sync::Arc;
 
@@ -12,13 +12,14 @@ use jetsink_message::envelope::SourceNames;
 use jetsink_sinks_contract::{DestinationCheck, ListedData, OpenError, UnrecognizedContents};
 
 use super::LoadError;
+use crate::changes::acceptance::Scope;
 use crate::changes::harm::{Harm, HarmKind};
 use crate::changes::review::{DestinationState, Review};
 use crate::check_sink;
 
 #[derive(Debug, Default)]
 pub(super) struct DestinationPlan {
-    /// What the load can repeat. Its token serves once, because the load replaces the durable.
+    /// What the load can repeat.
     pub(super) harm: Option<Harm>,
     /// The sequence from which the sink must forget its messages.
     forgets_from: Option<u64>,
@@ -49,11 +50,11 @@ impl DestinationPlan {
         let repeating = |seen: String, remedy: &str| {
             (!durable.is_unused() && first <= last).then(|| Harm {
                 kind: HarmKind::LoadRepeats,
-                mark: nanoseconds(&durable.created).to_string(),
+                scope: Scope::sequence(last),
                 seen: format!(
                     "the load repeats the messages of stream sequences {first} to {last}, {seen}"
                 ),
-                remedy: format!("{remedy}. Each load needs a new token"),
+                remedy: remedy.to_owned(),
             })
         };
         let mut plan = Self::default();

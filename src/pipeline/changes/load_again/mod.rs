@@ -15,8 +15,8 @@ mod start;
 
 use jetsink_base::text::counted;
 use jetsink_config::Settings;
-use jetsink_jetstream::api::{ConsumerInfo, DurableStart, StreamInfo};
-use jetsink_nats::{ApiError, Connection, NatsError, Spare, Successor, has_client, spare_name};
+use jetsink_jetstream::api::{ConsumerInfo, DurableStart, StreamInfo, spare_name};
+use jetsink_nats::{ApiError, Connection, NatsError, Spare, Successor, has_client};
 use jetsink_sinks_contract::OpenError;
 use jetsink_stages::GateError;
 use tracing::info;
@@ -27,6 +27,7 @@ use super::harm::{Harm, HarmKind, Refusal};
 use super::mark;
 use super::record::PipelineRecord;
 use super::review::Review;
+use crate::create_durable;
 
 /// Why a load does not begin. Except after `Interrupted`, the durable is as it was.
 #[derive(Debug, thiserror::Error)]
@@ -48,12 +49,9 @@ pub enum LoadError {
          consumer.durable a new name instead"
     )]
     Partitioned,
-    #[error(
-        "durable {0} does not exist, so there is nothing to load again; repeat the flags of the earlier \
-         run, or leave --load-again out to start a new pipeline"
-    )]
+    #[error("durable {0} does not exist, and consumer.mode does not let jetsink create it")]
     NoDurable(String),
-    #[error("stream {0} cannot be read; jetsink permissions prints what the user needs")]
+    #[error("stream {0} cannot be read; jetsink permissions --for load prints what the user needs")]
     UnreadableStream(String),
     #[error(
         "stream {0} deletes settled messages, so it cannot deliver them again; if you have an archive, \
@@ -90,13 +88,15 @@ pub enum LoadError {
 
 /// A load that has passed all checks, and has changed nothing yet.
 #[derive(Debug)]
-pub struct LoadPlan {
-    stream: StreamInfo,
-    durable: ConsumerInfo,
-    successor: Successor,
-    /// The sequence at its start.
-    first: u64,
-    destination: DestinationPlan,
+pub struct LoadPlan(Step);
+
+#[derive(Debug)]
+enum Step {
+    /// The pipeline has never run, so an ordinary backfill loads everything.
+    None,
+    /// The same, but the load has a start of its own, which is no setting of the new durable.
+    Create(DurableStart),
+    Replace(Box<Replacement>),
 }
 
 impl LoadPlan {
@@ -106,18 +106,67 @@ impl LoadPlan {
         settings: &Settings,
         start: Option<DurableStart>,
     ) -> Result<Self, LoadError> {
-        let consumer = &settings.consumer;
         if settings.partitioned.is_some() {
             return Err(LoadError::Partitioned);
         }
         let mut review = read_durable(connection, settings).await?;
+        if review.durable.is_some() {
+            let replacement = Box::pin(Replacement::find(&mut review, start)).await?;
+            return match review.first_unsettled().await {
+                Some(unsettled) if unsettled < replacement.first => {
+                    Err(LoadError::SkipsUnsettled(unsettled))
+                }
+                Some(_) | None => Ok(Self(Step::Replace(Box::new(replacement)))),
+            };
+        }
+        if !settings.consumer.may_create() {
+            return Err(LoadError::NoDurable(settings.consumer.durable.clone()));
+        }
+        let Some(start) = start else {
+            return Ok(Self(Step::None));
+        };
+        Box::pin(review.first_to_load(&start, &review.replayable_stream()?)).await?;
+        Refusal::unless_accepted(Box::pin(review.changes()).await, settings)?;
+        Ok(Self(Step::Create(start)))
+    }
+
+    /// Moves the durable. Returns sentences that say what the backfill will do.
+    pub async fn begin(
+        self,
+        connection: &Connection,
+        settings: &Settings,
+    ) -> Result<Vec<String>, LoadError> {
+        let replacement = match self.0 {
+            Step::None => return Ok(Vec::new()),
+            Step::Create(start) => {
+                Box::pin(create_durable(connection, settings)).await?;
+                let mut review = read_durable(connection, settings).await?;
+                Box::pin(Replacement::find(&mut review, Some(start))).await?
+            }
+            Step::Replace(replacement) => *replacement,
+        };
+        Box::pin(replacement.carry_out(connection, settings)).await
+    }
+}
+
+/// The replacement of an existing durable.
+#[derive(Debug)]
+struct Replacement {
+    stream: StreamInfo,
+    durable: ConsumerInfo,
+    successor: Successor,
+    /// The sequence at its start.
+    first: u64,
+    destination: DestinationPlan,
+}
+
+impl Replacement {
+    async fn find(review: &mut Review<'_>, start: Option<DurableStart>) -> Result<Self, LoadError> {
+        let (connection, settings) = (review.connection, review.settings);
+        let consumer = &settings.consumer;
         let durable = review.durable.clone();
         let durable = durable.ok_or_else(|| LoadError::NoDurable(consumer.durable.clone()))?;
-        let stream = review.stream.clone();
-        let stream = stream.ok_or_else(|| LoadError::UnreadableStream(consumer.stream.clone()))?;
-        if !stream.config.keeps_what_is_settled() {
-            return Err(LoadError::DeletesSettled(consumer.stream.clone()));
-        }
+        let stream = review.replayable_stream()?;
         if has_client(connection, consumer).await? {
             return Err(LoadError::InUse(consumer.durable.clone()));
         }
@@ -128,7 +177,7 @@ impl LoadPlan {
             describe_limit(&stream, first),
         ];
         let notes = Vec::from_iter(notes.into_iter().flatten());
-        let destination = DestinationPlan::find(&mut review, &durable, &stream, first, &notes);
+        let destination = DestinationPlan::find(review, &durable, &stream, first, &notes);
         let destination = Box::pin(destination).await?;
         Refusal::unless_accepted(Box::pin(review.changes_of_load()).await, settings)?;
         Refusal::unless_accepted(Vec::from_iter(destination.harm.clone()), settings)
@@ -151,8 +200,7 @@ impl LoadPlan {
         })
     }
 
-    /// Moves the durable. Returns sentences that say what the backfill will do.
-    pub async fn begin(
+    async fn carry_out(
         self,
         connection: &Connection,
         settings: &Settings,
@@ -216,6 +264,15 @@ async fn read_durable<'a>(
 }
 
 impl Review<'_> {
+    fn replayable_stream(&self) -> Result<StreamInfo, LoadError> {
+        let name = || self.settings.consumer.stream.clone();
+        match &self.stream {
+            Some(stream) if stream.config.keeps_what_is_settled() => Ok(stream.clone()),
+            Some(_) => Err(LoadError::DeletesSettled(name())),
+            None => Err(LoadError::UnreadableStream(name())),
+        }
+    }
+
     /// Everything for which the backfill would be refused after the move.
     async fn changes_of_load(&mut self) -> Vec<Harm> {
         let mut harms = Box::pin(self.changes()).await;

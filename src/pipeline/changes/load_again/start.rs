@@ -1,4 +1,4 @@
-//! Finds the sequence at which a load begins, and refuses one that would skip messages.
+//! Finds the sequence at which a load begins, and the first message that it must not skip.
 
 use jetsink_base::clock::Timestamp;
 use jetsink_jetstream::api::{DurableStart, StreamInfo, nanoseconds};
@@ -31,14 +31,11 @@ impl Review<'_> {
         if first > newest {
             return Err(LoadError::NoMessages(name.clone()));
         }
-        match self.first_unsettled().await {
-            Some(unsettled) if unsettled < first => Err(LoadError::SkipsUnsettled(unsettled)),
-            Some(_) | None => Ok(first),
-        }
+        Ok(first)
     }
 
     /// `None` if the durable has settled all its messages.
-    async fn first_unsettled(&self) -> Option<u64> {
+    pub(super) async fn first_unsettled(&self) -> Option<u64> {
         self.durable.as_ref().filter(|durable| durable.open() > 0)?;
         let message = self.first_unsettled_message().await;
         Some(message.map_or_else(

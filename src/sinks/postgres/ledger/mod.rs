@@ -239,7 +239,8 @@ impl LedgerConnection for PostgresLedger {
         let schema = Schema::read(&self.client, name, layout)
             .await
             .map_err(|error| own_fault(&error))?;
-        let mut warnings = schema.durability_warnings();
+        let mut warnings = Vec::from_iter(schema.durability_warning());
+        let hazard = schema.hazard();
         if let Some(missing) = schema.namespace {
             return Err(unfit_table(name, None, missing.finding("run").text()));
         }
@@ -254,6 +255,7 @@ impl LedgerConnection for PostgresLedger {
             has_row_security: !row_security.is_empty(),
             table: schema.table,
             warnings,
+            hazard,
             grant_to_create: Some(schema.grant_to_create).filter(|grant| !grant.is_empty()),
             is_hidden: false,
         })

@@ -9,6 +9,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use jetsink_diagnostics::Finding;
 use jetsink_disposition::{Fault, Refusal};
+use jetsink_sinks_contract::hazard::Hazard;
 use jetsink_sinks_contract::sql::failure::SqlFailure;
 
 use super::parameters::Parameter;
@@ -34,6 +35,7 @@ pub struct TableDescription {
     /// `None` if the table does not exist. Its defaults are SQL expressions.
     pub table: Option<TableSchema>,
     pub warnings: Vec<Finding>,
+    pub hazard: Option<Hazard>,
     /// Row-level security applies to jetsink's user.
     pub has_row_security: bool,
     /// The `GRANT` that the database user needs in order to create the table, if it is known to be

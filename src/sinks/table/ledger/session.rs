@@ -11,6 +11,7 @@ use jetsink_diagnostics::Finding;
 use jetsink_disposition::Fault;
 use jetsink_message::envelope::SourceNames;
 use jetsink_message::record::Record;
+use jetsink_sinks_contract::hazard::Hazard;
 use jetsink_sinks_contract::sql::failure::SqlFailure;
 use jetsink_sinks_contract::sql::features::TableFeatures;
 use jetsink_sinks_sql_text::Grammar;
@@ -53,6 +54,8 @@ pub(super) struct LedgerSession {
     pub(super) written_tables: WrittenTables,
     /// The warnings about the target table.
     pub(super) findings: Vec<Finding>,
+    /// The hazards of the target table and of the ledger.
+    pub(super) hazards: Vec<Hazard>,
     /// The number of messages that run under the next savepoint. It adapts to failures and speed.
     pub(super) savepoint_batch_size: usize,
 }
@@ -104,6 +107,7 @@ impl LedgerSession {
             target: None,
             written_tables: WrittenTables::default(),
             findings: Vec::new(),
+            hazards: Vec::new(),
             savepoint_batch_size: 1,
         }
     }
@@ -230,6 +234,7 @@ impl LedgerSession {
             return Err(unfit_table(name, Some(&schema), problem));
         }
         self.findings = description.warnings;
+        self.hazards = Vec::from_iter(description.hazard);
         self.findings
             .extend(target::findings(name, &schema, layout));
         let features = if settings.is_replica() {

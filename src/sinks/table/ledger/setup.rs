@@ -51,6 +51,7 @@ impl LedgerSetup {
             session.inspect(&context, &mut check),
         )
         .await;
+        check.hazards = session.hazards;
         for finding in session.findings {
             if !check.findings.contains(&finding) {
                 check.findings.push(finding);
@@ -211,6 +212,7 @@ impl LedgerSession {
         let description = self.connection.describe(name, &tables.layout).await?;
         self.connection.roll_back().await?;
         self.findings.extend(description.warnings);
+        self.hazards.extend(description.hazard);
         match (description.table, description.grant_to_create) {
             (Some(table), _) if definition.matches(&table) => Ok(true),
             (Some(_), _) => Err(Fault::sink_down(format!(

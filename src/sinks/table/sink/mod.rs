@@ -11,6 +11,7 @@
 
 mod attempt;
 mod batch;
+mod expired;
 mod items;
 mod keyed;
 mod other_streams;
@@ -25,8 +26,8 @@ use async_trait::async_trait;
 use futures_util::future::join_all;
 use jetsink_base::clock::Timestamp;
 use jetsink_delivery::{
-    BoxFuture, Guarantee, Memory, OlderStream, Rehearsal, Sink, SinkNotice, SinkNotices,
-    SinkProfile, StreamHistory, Turn, WriteBatch, WriteReport,
+    BoxFuture, ExpiredMessages, Guarantee, Memory, OlderStream, Rehearsal, Sink, SinkNotice,
+    SinkNotices, SinkProfile, StreamHistory, Turn, WriteBatch, WriteReport,
 };
 use jetsink_disposition::{Destination, Fault, Refusal};
 use jetsink_message::envelope::{Identity, SourceNames};
@@ -460,6 +461,10 @@ impl Memory for TableSink {
         };
         *self.stream_history.lock() = Some(history);
         Box::pin(self.compare_with_stream())
+    }
+
+    fn delete_expired(&self, messages: ExpiredMessages) -> BoxFuture<'_, Result<u64, Fault>> {
+        Box::pin(self.delete_expired_rows(messages))
     }
 
     fn note_ack_floor(&self, _sequence: u64) -> BoxFuture<'_, ()> {

@@ -83,7 +83,7 @@ async fn a_stream_that_cannot_take_or_keep_every_letter() {
             ("s.letters", "dead_letter_too_large", "warning", &["max_msg_size", "1000 bytes"]),
             ("f.letters", "dead_letter_nearly_full", "warning", &["90 % full", "9 of max_msgs 10"]),
             ("p.letters", "dead_letter_discarded", "warning", &["max_msgs_per_subject 5"]),
-            ("v.letters", "dead_letter_volatile", "warning", &["in memory"]),
+            ("v.letters", "dead_letter_volatile", "refusal", &["in memory", "letters_in_memory"]),
             ("n.letters", "dead_letter_stream_refused", "refusal", &["no_ack"]),
             ("x.letters", "dead_letter_stream_refused", "refusal", &["sealed"]),
         ] {

@@ -233,9 +233,9 @@ async fn foreign_data_files_refuse_only_a_successor_of_another_durable() {
 
     let second = format!("{RUN} {to} --durable second");
     let check = format!("jetsink check --connect --stream ORDERS {to} --durable second");
-    let token = refused(&shell, &check, "replay").await;
+    let listed = refused(&shell, &check, "replay").await;
     assert_ended(&shell.run(&second).await, 78, "lake/compacted.ndjson");
-    assert_stored_quietly(&shell.run(&accepting(&second, &token)).await, 20);
+    assert_stored_quietly(&shell.run(&accepting(&second, &listed)).await, 20);
 }
 
 #[tokio::test]

@@ -12,6 +12,8 @@ use serde_json::{Value, json};
 
 use super::api::Api;
 use super::{CANARY, assert_faults, daemon_settings, open, with_body};
+use crate::commands::run::changes::expired_keys;
+use crate::commands::run::changes::support::refused;
 
 /// The payload of each key, or `"deleted"`.
 async fn values(api: &Api, index: &str) -> Value {
@@ -127,6 +129,24 @@ pub(super) async fn a_bucket_is_mirrored_and_audited(api: &Api) {
         .await;
     finds_and_repairs(&settings, &["1..2"]).await;
     assert_eq!(values(api, "prices").await, expected);
+}
+
+pub(super) async fn keys_that_have_expired_unseen_are_deleted(api: &Api) {
+    let shell = expired_keys::shell_with_sessions().await;
+    let url = api.url.replacen("http", "elasticsearch", 1);
+    let line = format!(
+        "ELASTICSEARCH_PASSWORD={} jetsink run --until-end --fail-on-loss=false --stream KV_sessions --to {url}/sessions \
+         --set sink.elasticsearch.id=kv_key --set sink.elasticsearch.record=full",
+        jetsink_harness::servers::SearchServer::PASSWORD
+    );
+    shell.run(&line).await.assert_success();
+    expired_keys::long_outage(&shell).await;
+    shell.run(&line).await.assert_success();
+    let expected = json!({ "expires": "deleted", "refreshed": 2 });
+    assert_eq!(values(api, "sessions").await, expected);
+
+    api.send("DELETE /sessions", Value::Null).await;
+    refused(&shell, &line, "destination_gone").await;
 }
 
 pub(super) async fn a_delete_can_remove_its_routed_document(api: &Api) {

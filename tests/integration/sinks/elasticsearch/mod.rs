@@ -142,6 +142,7 @@ async fn run_all_parts(mut server: SearchServer, api: &Api) {
         indices::an_alias_rolls_over(api),
         keys::the_newest_message_wins(api),
         keys::a_bucket_is_mirrored_and_audited(api),
+        keys::keys_that_have_expired_unseen_are_deleted(api),
         key_flag::gives_plain_documents_and_refuses_an_index_of_records(api),
         keys::a_delete_can_remove_its_routed_document(api),
         network::credentials_and_tls(api),

@@ -26,7 +26,7 @@ use jetsink_sinks_mqtt::MqttSettings;
 use serde_json::json;
 use tokio::time::Instant;
 
-use crate::commands::run::changes::support::token;
+use crate::commands::run::changes::support::entry;
 
 const OPEN: &str = "allow_anonymous true";
 
@@ -534,7 +534,7 @@ async fn the_daemon_brings_messages_to_subscribers() {
             .set("dead_letter.breaker.of", 1000);
         if port == gateway {
             let refused = jetsink(&settings, &["check", "--connect"]).await;
-            settings.set("consumer.accept", vec![token(&refused.combined(), "loop")]);
+            settings.set("consumer.accept", vec![entry(&refused.combined(), "loop")]);
         }
         let mut daemon = Daemon::start(&settings, &[]);
         daemon.ready().await;

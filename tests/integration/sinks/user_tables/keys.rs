@@ -12,7 +12,7 @@ use jetsink_sinks_sqlite::SqliteSettings;
 use jetsink_sinks_table::Sql;
 
 use super::sqlite::lines;
-use super::{assert_refused, finding, findings, open, order, write};
+use super::{assert_refused, finding, findings, open, order, repair, write};
 
 const UUID: &str = "0a0b0c0d-0000-4000-8000-00000000000f";
 const PG_VERSION: &str = "stream_created timestamptz, stream_sequence bigint";
@@ -140,14 +140,12 @@ pub(super) async fn the_printed_sql_works_on_partitions<S: SinkSettings>(
         "table = 'parted'\nkey = ['id']\ndelete_when = 'payload.n == 0'\n\
          columns = { id = 'payload.id', n = 'payload.n' }",
     );
-    for words in ["no column stream_sequence", "no boolean column deleted"] {
-        let found = findings(&settings).await;
-        let finding = found.iter().find(|finding| finding.seen.contains(words));
-        sql(sql_of(
-            finding.unwrap_or_else(|| panic!("{words}: {found:?}")),
-        ))
-        .await;
-    }
+    let found = findings(&settings).await;
+    let missing = found
+        .iter()
+        .find(|finding| finding.seen.contains("no column stream_sequence"));
+    sql(sql_of(missing.unwrap_or_else(|| panic!("{found:?}")))).await;
+    sql(&repair(&settings).await).await;
     let sink = open(&settings).await;
     let bodies = [r#"{"id":1,"n":0}"#, r#"{"id":2,"n":5}"#];
     assert_refused(&write(&*sink, 1, &bodies).await, &[]);
@@ -235,8 +233,8 @@ async fn keys_and_partitions_in_postgres() {
          CREATE TABLE by_day (id int, stream text, stream_sequence bigint, timestamp date) PARTITION BY RANGE (timestamp)")
     .await;
     let nested = settings("table = 'nested'\ncolumns.id = 'payload.id'");
-    let [unlogged, text] = findings(&nested).await.try_into().unwrap();
-    sql(sql_of(&unlogged)).await;
+    let [text] = findings(&nested).await.try_into().unwrap();
+    sql(&repair(&nested).await).await;
     sql(sql_of(&text)).await;
     sql(sql_of(&finding(&nested, "has no unique index").await)).await;
     assert_eq!(findings(&nested).await, []);

@@ -18,6 +18,7 @@ use jetsink_diagnostics::Finding;
 use jetsink_disposition::Fault;
 use jetsink_message::envelope::{Envelope, SourceNames};
 use jetsink_sinks_contract::SinkSettings;
+use jetsink_sinks_contract::hazard::Hazard;
 use jetsink_sinks_kit::conformance::message;
 
 /// What `check --connect` finds.
@@ -26,6 +27,21 @@ async fn findings(settings: &impl SinkSettings) -> Vec<Finding> {
         .check_destination(&SourceNames::shared("ORDERS", "sink"))
         .await
         .findings
+}
+
+/// The SQL that mends the only hazard.
+async fn repair(settings: &impl SinkSettings) -> String {
+    let source = SourceNames::shared("ORDERS", "sink");
+    match &settings.check_destination(&source).await.hazards[..] {
+        [
+            Hazard::Unlogged { repair, .. }
+            | Hazard::UnmarkedDeletes {
+                repair: Some(repair),
+                ..
+            },
+        ] => repair.clone(),
+        other => panic!("{other:?}"),
+    }
 }
 
 /// The only finding, which must have these words.

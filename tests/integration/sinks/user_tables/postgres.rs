@@ -67,8 +67,7 @@ async fn the_printed_sql_mends_what_would_lose_double_or_stop_rows() {
     let usual = format!("{COLUMNS}, UNIQUE ({IDENTITY})");
     server
         .sql(&format!(
-            "CREATE UNLOGGED TABLE fast (id int, {usual});
-             CREATE TABLE parted (id int, {COLUMNS}) PARTITION BY LIST (id); CREATE TABLE rest PARTITION OF parted DEFAULT;
+            "CREATE TABLE parted (id int, {COLUMNS}) PARTITION BY LIST (id); CREATE TABLE rest PARTITION OF parted DEFAULT;
              CREATE TABLE not_distinct (id int, {COLUMNS}, UNIQUE NULLS NOT DISTINCT ({IDENTITY}, id));
              CREATE TABLE counted (id int GENERATED ALWAYS AS IDENTITY, {usual});
              CREATE TABLE keyed (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, stream_sequence bigint, stream_created timestamptz);
@@ -77,7 +76,6 @@ async fn the_printed_sql_mends_what_would_lose_double_or_stop_rows() {
         ))
         .await;
     let url = server.url();
-    mend(&server, &url, ("fast", ""), &["UNLOGGED"]).await;
     mend(
         &server,
         &url,

@@ -135,21 +135,21 @@ async fn a_mirror_whose_key_is_in_the_payload_is_refused() {
     let (shell, endpoint) = (shell_with_bucket().await, Endpoint::start());
     let flags = to_api(&endpoint, "{payload.id}", "--set sink.http.method=PUT");
     let run = format!("{RUN} {flags}");
-    let token = refused(&shell, &run, "deletes_lost").await;
+    let listed = refused(&shell, &run, "deletes_lost").await;
     assert_ended(
         &shell.run(&format!("jetsink check {flags}")).await,
         78,
-        &token,
+        &listed,
     );
     assert!(endpoint.accepted().is_empty());
 
-    assert_ended(&shell.run(&accepting(&run, &token)).await, 0, "4 stored");
+    assert_ended(&shell.run(&accepting(&run, &listed)).await, 0, "4 stored");
     succeeds(
         &shell,
-        &accepting_by_variable(&format!("jetsink init {flags}"), &token),
+        &accepting_by_variable(&format!("jetsink init {flags}"), &listed),
     )
     .await;
     unset(&shell, "consumer.accept");
     let redrive = "jetsink dlq redrive --through-pipeline --all --yes";
-    assert_eq!(refused(&shell, redrive, "deletes_lost").await, token);
+    assert_eq!(refused(&shell, redrive, "deletes_lost").await, listed);
 }

@@ -20,7 +20,7 @@ async fn a_repair_and_a_fill_without_the_mask_are_refused_in_spite_of_yes() {
     let damage = "DELETE FROM orders WHERE stream_sequence = 1; UPDATE orders SET email = NULL";
     execute(&shell, damage);
     unset(&shell, "transform");
-    let token = refused(&shell, RUN, LOST).await;
+    let listed = refused(&shell, RUN, LOST).await;
     for line in [
         "jetsink audit --repair 1 --yes",
         "jetsink audit --fill email --yes",
@@ -28,13 +28,13 @@ async fn a_repair_and_a_fill_without_the_mask_are_refused_in_spite_of_yes() {
         &format!("jetsink audit {flags} --repair 1 --yes"),
         &format!("jetsink audit {flags} --fill email --yes"),
     ] {
-        assert_eq!(refused(&shell, line, LOST).await, token, "{line}");
+        assert_eq!(refused(&shell, line, LOST).await, listed, "{line}");
     }
 
     succeeds(&shell, &format!("jetsink audit {MASK} --repair 1 --yes")).await;
     succeeds(
         &shell,
-        &accepting("jetsink audit --fill email --yes", &token),
+        &accepting("jetsink audit --fill email --yes", &listed),
     )
     .await;
     let sql = "SELECT email FROM orders ORDER BY stream_sequence";
@@ -50,9 +50,9 @@ async fn a_redrive_without_the_mask_is_refused_in_spite_of_yes() {
     unset(&shell, "transform");
 
     let redrive = "jetsink dlq redrive --through-pipeline --yes";
-    let token = refused(&shell, redrive, LOST).await;
+    let listed = refused(&shell, redrive, LOST).await;
     assert_eq!(shell.client.messages("ORDERS_DLQ").await.len(), 1);
-    succeeds(&shell, &accepting_by_variable(redrive, &token)).await;
+    succeeds(&shell, &accepting_by_variable(redrive, &listed)).await;
     assert_eq!(emails(&shell, "a.db"), [EMAIL]);
 }
 
@@ -64,21 +64,21 @@ async fn a_restore_without_the_mask_is_refused_in_spite_of_yes() {
     unset(&shell, "transform");
 
     let restore = "jetsink restore --from archive --through-pipeline --yes";
-    let token = refused(&shell, restore, LOST).await;
-    succeeds(&shell, &accepting_by_variable(restore, &token)).await;
+    let listed = refused(&shell, restore, LOST).await;
+    succeeds(&shell, &accepting_by_variable(restore, &listed)).await;
     assert_eq!(emails(&shell, "a.db"), [EMAIL]);
 }
 
 #[tokio::test]
-async fn consumer_apply_needs_the_token_in_spite_of_yes_and_records_the_change() {
+async fn consumer_apply_needs_the_entry_in_spite_of_yes_and_records_the_change() {
     let shell = pipeline(&format!("{TO_TABLE} {MASK}")).await;
     unset(&shell, "transform");
-    let token = refused(&shell, RUN, LOST).await;
+    let listed = refused(&shell, RUN, LOST).await;
     let apply = "jetsink consumer apply --yes";
     for line in ["jetsink consumer plan", apply] {
-        assert_eq!(refused(&shell, line, LOST).await, token);
+        assert_eq!(refused(&shell, line, LOST).await, listed);
     }
-    succeeds(&shell, &accepting_by_variable(apply, &token)).await;
+    succeeds(&shell, &accepting_by_variable(apply, &listed)).await;
     goes_on(&shell, RUN).await;
     assert_eq!(emails(&shell, "a.db"), [MASKED, EMAIL]);
 }
@@ -89,9 +89,9 @@ async fn a_terminal_shows_the_setting_that_accepts_a_refused_change() {
     let run = format!("{RUN} {TO_TABLE}");
     succeeds(&shell, &format!("{run} {MASK}")).await;
     order(&shell, "orders.eu").await;
-    let token = refused(&shell, &run, LOST).await;
+    let listed = refused(&shell, &run, LOST).await;
     let mut terminal = shell.on_terminal(&format!("{run}; echo exit code $?"));
-    terminal.shows(&accepting("", &token)).await;
+    terminal.shows(&accepting("", &listed)).await;
     terminal.shows("exit code 78").await;
     terminal.ends().await;
     assert_eq!(stored(&shell, "a.db"), [1]);

@@ -11,7 +11,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::support::{
     FILE, RUN, Service, TO_TABLE, accepting, concurrently, edit, execute, goes_on, init, order,
-    pipeline, received, refused, select, set, shell_with_orders, stored, succeeds, unset,
+    pipeline, received, refusal, refused, select, set, shell_with_orders, stored, succeeds, unset,
 };
 
 /// `here` has stored the first order in `a.db`, and `there` is the same run in the directory `other`.
@@ -19,9 +19,9 @@ async fn try_other_directory(shell: &Shell, here: &str, there: &str) {
     fs::create_dir(shell.path("other")).unwrap();
     let there = format!("cd other && {there}");
     order(shell, "orders.eu").await;
-    let token = refused(shell, &there, "destination_changed").await;
+    let listed = refused(shell, &there, "destination_changed").await;
     succeeds(shell, here).await;
-    goes_on(shell, &accepting(&there, &token)).await;
+    goes_on(shell, &accepting(&there, &listed)).await;
     assert_eq!(stored(shell, "a.db"), [1, 2]);
     assert_eq!(stored(shell, "other/a.db"), [3]);
 }
@@ -88,18 +88,19 @@ async fn a_copied_file_is_refused_beside_a_daemon_that_has_had_no_message_yet() 
 }
 
 #[tokio::test]
-async fn a_named_durable_may_go_on_in_an_empty_table_unless_that_has_a_key() {
+async fn another_table_needs_the_data_with_or_without_a_key() {
     let keyed = "--column id:integer=payload.id --key id";
     concurrently(["", keyed].map(async |key| {
         let shell = pipeline(&format!("{TO_TABLE} {key}")).await;
         set(&shell, "sink.sqlite.table", "'renamed'");
-        if key == keyed {
-            refused(&shell, RUN, "destination_changed").await;
-            execute(&shell, "ALTER TABLE orders RENAME TO renamed");
+        for line in [RUN, "jetsink check --connect"] {
+            let output = refusal(&shell, line).await;
+            assert!(!output.contains("--load-again"), "{output}");
         }
+        execute(&shell, "ALTER TABLE orders RENAME TO renamed");
         goes_on(&shell, RUN).await;
         let rows: Vec<i64> = select(&shell, "a.db", "SELECT count(*) FROM renamed");
-        assert_eq!(rows, [1 + i64::from(key == keyed)]);
+        assert_eq!(rows, [2]);
     }))
     .await;
 }
@@ -122,9 +123,9 @@ async fn a_changed_url_in_a_file_is_refused_also_on_a_named_durable() {
     let shell = pipeline(&flags).await;
     edit(&shell, FILE, "/first", "/second");
     order(&shell, "orders.eu").await;
-    let token = refused(&shell, RUN, "destination_changed").await;
+    let listed = refused(&shell, RUN, "destination_changed").await;
     assert_eq!(received(&endpoint, "/"), [1]);
-    succeeds(&shell, &accepting(RUN, &token)).await;
+    succeeds(&shell, &accepting(RUN, &listed)).await;
     assert_eq!(received(&endpoint, "/first"), [1]);
     assert_eq!(received(&endpoint, "/second"), [2]);
 }
@@ -190,7 +191,7 @@ async fn pods_that_use_the_address_of_their_node_go_on() {
 }
 
 #[tokio::test]
-async fn daily_directories_on_a_mounted_disk_go_on() {
+async fn daily_directories_on_a_mounted_disk_go_on_if_the_destination_rotates() {
     let shell = shell_with_orders(ServerKind::New).await;
     let disk = Tmpfs::mount("16m");
     let run = |day: &str| {
@@ -201,11 +202,36 @@ async fn daily_directories_on_a_mounted_disk_go_on() {
         )
     };
     succeeds(&shell, &run("monday")).await;
-    goes_on(&shell, &run("tuesday")).await;
+    refused(&shell, &run("tuesday"), "destination_changed").await;
+    goes_on(&shell, &accepting(&run("tuesday"), "destination_rotates")).await;
     // A job can also move the whole archive away.
     fs::rename(disk.path().join("tuesday"), disk.path().join("sent")).unwrap();
     goes_on(&shell, &run("tuesday")).await;
     for (directory, sequence) in [("monday", 1), ("sent", 2), ("tuesday", 3)] {
         assert_eq!(sequences(&disk.path().join(directory)), [sequence]);
     }
+}
+
+#[tokio::test]
+async fn a_line_cannot_return_to_a_table_that_its_durable_has_left() {
+    let shell = shell_with_orders(ServerKind::New).await;
+    let (first, second) = (
+        format!("{RUN} {TO_TABLE}"),
+        format!("{RUN} {TO_TABLE} --table b"),
+    );
+    succeeds(&shell, &first).await;
+    goes_on(&shell, &format!("{second} --load-again")).await;
+    refused(&shell, &first, "destination_changed").await;
+}
+
+#[tokio::test]
+async fn a_copied_file_with_another_secret_url_is_no_rotation() {
+    let (shell, endpoint) = (shell_with_orders(ServerKind::New).await, Endpoint::start());
+    init(&shell, &format!("--stream ORDERS --to {}", endpoint.url())).await;
+    unset(&shell, "sink.http.url");
+    set(&shell, "sink.http.url_env", "'HOOK'");
+    let to = |path: &str| format!("HOOK={}/{path} {RUN}", endpoint.url());
+    succeeds(&shell, &format!("{} && cp {FILE} copy.toml", to("a"))).await;
+    let copy = format!("{} -c copy.toml", to("b"));
+    refused(&shell, &copy, "destination_changed").await;
 }

@@ -5,8 +5,8 @@ use jetsink_harness::shell::{Shell, assert_ended};
 use serde_json::{Value, json};
 
 use super::support::{
-    EMAIL, MASKED, RUN, Service, TO_TABLE, accepting, concurrently, emails, init, order, refused,
-    set, shell_with_orders, shell_with_stream, stored, succeeds, token,
+    EMAIL, MASKED, RUN, Service, TO_TABLE, accepting, concurrently, emails, entry, init, order,
+    refused, set, shell_with_orders, shell_with_stream, stored, succeeds,
 };
 
 const UNMASKED: &str = "subjects_unmasked";
@@ -21,7 +21,7 @@ fn close_gap(shell: &Shell) {
 }
 
 #[tokio::test]
-async fn a_gap_refuses_a_check_and_a_new_durable_until_a_last_rule_or_a_token_settles_it() {
+async fn a_gap_refuses_a_check_and_a_new_durable_until_a_last_rule_or_an_entry_settles_it() {
     let encrypts_eu =
         "{ subject = 'orders.eu', recipients = [{ key_id = 'a', public_key_file = 'a.pub' }] }";
     let unencrypted = "subjects_unencrypted";
@@ -39,12 +39,12 @@ async fn a_gap_refuses_a_check_and_a_new_durable_until_a_last_rule_or_a_token_se
         succeeds(&shell, keygen).await;
         init(&shell, TO_TABLE).await;
         set(&shell, key, &format!("[{rule}]"));
-        let token = refused(&shell, "jetsink check --connect", name).await;
-        assert_eq!(refused(&shell, RUN, name).await, token);
+        let listed = refused(&shell, "jetsink check --connect", name).await;
+        assert_eq!(refused(&shell, RUN, name).await, listed);
 
         match last_rule {
             Some(last) => set(&shell, key, &format!("[{rule}, {last}]")),
-            None => set(&shell, "consumer.accept", &format!("['{token}']")),
+            None => set(&shell, "consumer.accept", &format!("['{listed}']")),
         }
         succeeds(&shell, RUN).await;
         assert_eq!(emails(&shell, "a.db"), [protected, EMAIL]);
@@ -88,16 +88,16 @@ async fn a_running_pipeline_holds_at_the_first_message_in_a_gap_until_a_reload_c
         order(&shell, subject).await;
     }
     let mut service = Service::start(&shell, "");
-    let token = service.holds(UNMASKED).await;
+    let listed = service.holds(UNMASKED).await;
     assert_eq!(stored(&shell, "a.db"), [1, 2]);
 
     // Each delivery would bring the message nearer to `max_deliver`.
     let delivered = deliveries(&shell).await;
     for _ in 0..2 {
         service.stop().await;
-        assert_eq!(refused(&shell, RUN, UNMASKED).await, token);
+        assert_eq!(refused(&shell, RUN, UNMASKED).await, listed);
         service = Service::start(&shell, "");
-        assert_eq!(service.holds(UNMASKED).await, token);
+        assert_eq!(service.holds(UNMASKED).await, listed);
         assert_eq!(deliveries(&shell).await, delivered);
     }
     assert_eq!(stored(&shell, "a.db"), [1, 2]);
@@ -111,13 +111,21 @@ async fn a_running_pipeline_holds_at_the_first_message_in_a_gap_until_a_reload_c
 }
 
 #[tokio::test]
-async fn a_backfill_stores_what_precedes_a_gap_and_goes_on_with_the_token_of_a_check() {
+async fn a_backfill_stores_what_precedes_a_gap_and_goes_on_with_the_entry_of_a_check() {
     let shell = pipeline_of_widened_stream().await;
     let of_check = refused(&shell, "jetsink check --connect", UNMASKED).await;
     for subject in ["orders.eu", "orders.us"] {
         order(&shell, subject).await;
     }
-    assert_ended(&shell.run(RUN).await, 78, &of_check);
+    assert_eq!(of_check, "subjects_unmasked:orders.>");
+    assert_ended(&shell.run(RUN).await, 78, "subjects_unmasked:orders.us");
+    for useless in [
+        UNMASKED,
+        "subjects_unmasked:d205bc",
+        "subjects_unmasked:orders.uk",
+    ] {
+        refused(&shell, &accepting(RUN, useless), UNMASKED).await;
+    }
     assert_eq!(stored(&shell, "a.db"), [1, 2]);
     succeeds(&shell, &accepting(RUN, &of_check)).await;
     assert_eq!(emails(&shell, "a.db"), [MASKED, MASKED, EMAIL]);
@@ -129,7 +137,7 @@ async fn an_interest_stream_gets_the_durable_before_the_refusal() {
     init(&shell, TO_TABLE).await;
     open_gap(&shell);
     let first = shell.run(RUN).await;
-    assert_ended(&first, 78, &token(&first.err, UNMASKED));
+    assert_ended(&first, 78, &entry(&first.err, UNMASKED));
     assert!(!shell.path("a.db").exists());
 
     order(&shell, "orders.eu").await;

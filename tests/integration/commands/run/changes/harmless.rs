@@ -1,15 +1,16 @@
-//! Ordinary changes, which go on without a token and without a warning.
+//! Ordinary changes, which go on without an entry and without a warning.
 
 use std::fs;
 
 use jetsink_harness::shell::Shell;
-use jetsink_harness::{Daemon, Endpoint, RigPlan, ServerKind, on_both};
+use jetsink_harness::{ACK_WAIT_NANOS, Daemon, Endpoint, RigPlan, ServerKind, on_both};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::support::{
-    EMAIL, FILE, MASK, MASKED, RUN, TO_TABLE, assert_quiet, durable_in, emails, goes_on, init,
-    order, pipeline, record, records, select, set, shell_with_orders, stored, succeeds, unset,
+    EMAIL, FILE, MASK, MASKED, RUN, TO_TABLE, assert_quiet, concurrently, durable_in, edit, emails,
+    goes_on, init, order, pipeline, received, record, records, select, set, shell_with_orders,
+    stored, succeeds, unset,
 };
 
 #[tokio::test]
@@ -150,4 +151,61 @@ async fn an_old_server_that_restarts_still_has_the_same_durable() {
     rig.sink_holds(&[sequence]).await;
     let log = daemon.log_after_stop().await;
     assert!(!log.contains("is gone"), "{log}");
+}
+
+#[tokio::test]
+async fn releases_with_linked_data_and_a_check_in_another_checkout_go_on() {
+    concurrently(["data/orders", "sqlite:data/a.db"].map(async |to| {
+        let shell = shell_with_orders(ServerKind::New).await;
+        fs::create_dir(shell.path("data")).unwrap();
+        init(&shell, &format!("--stream ORDERS --to {to}")).await;
+        let directory = fs::canonicalize(shell.path("")).unwrap();
+        edit(
+            &shell,
+            FILE,
+            &format!("{}/data", directory.display()),
+            "data",
+        );
+        let release = |name| {
+            format!("mkdir {name} && cp {FILE} {name} && cd {name} && ln -s ../data data && {RUN}")
+        };
+        succeeds(&shell, &release("first")).await;
+        let checked = shell
+            .run(&format!(
+                "mkdir ci && cp {FILE} ci && cd ci && jetsink check --connect"
+            ))
+            .await;
+        assert!(
+            matches!(checked.code, Some(0 | 2)),
+            "{}",
+            checked.combined()
+        );
+        // An `apply` from there does not make the checkout the pipeline's destination.
+        succeeds(&shell, "cd ci && jetsink consumer apply --yes").await;
+        assert_quiet(&goes_on(&shell, &release("second")).await);
+        succeeds(&shell, "cd second && jetsink audit --strict").await;
+    }))
+    .await;
+}
+
+#[tokio::test]
+async fn a_replaced_consumer_that_starts_with_new_messages_goes_on() {
+    let (shell, endpoint) = (Shell::new(ServerKind::New).await, Endpoint::start());
+    init(
+        &shell,
+        &format!("--stream ORDERS --durable d --to {}", endpoint.url()),
+    )
+    .await;
+    set(&shell, "consumer.mode", "'bind'");
+    let config = json!({ "durable_name": "d", "ack_policy": "explicit", "deliver_policy": "new",
+                         "ack_wait": ACK_WAIT_NANOS });
+    for _ in 0..2 {
+        shell.client.create_consumer("ORDERS", &config).await;
+        goes_on(&shell, RUN).await;
+        shell
+            .client
+            .api("CONSUMER.DELETE.ORDERS.d", &Value::Null)
+            .await;
+    }
+    assert_eq!(received(&endpoint, "/"), [1, 2]);
 }

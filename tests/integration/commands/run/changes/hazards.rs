@@ -3,10 +3,10 @@
 use std::fs;
 
 use jetsink_harness::ServerKind;
-use jetsink_harness::servers::{Bucket, Mysql};
+use jetsink_harness::servers::{Bucket, Mysql, Postgres};
 use jetsink_harness::shell::{Shell, assert_ended};
 
-use super::support::{RUN, accepting, refused, succeeds};
+use super::support::{RUN, accepting, entry, printed, refusal, refused, succeeds};
 use crate::guides::table_recipes::database::Database;
 
 const CREATED: &str = "created datetime DEFAULT CURRENT_TIMESTAMP";
@@ -92,30 +92,79 @@ async fn a_statement_stores_no_timestamp_in_a_local_zone() {
     let (shell, line) = signups(&database, "visits", "seen timestamp NULL").await;
     let line =
         format!("{line} --propose-columns --existing-row merge --set sink.mysql.time_zone=+09:00");
-    assert_ended(&shell.run(&line).await, 78, "times_shifted:");
+    assert_ended(&shell.run(&line).await, 78, "times_shifted");
     assert_eq!(database.sql("SELECT count(*) FROM visits").await, ["0"]);
 }
 
 #[tokio::test]
-async fn a_replica_in_mysql_runs_only_the_triggers_that_are_accepted() {
+async fn a_replica_in_mysql_runs_its_triggers_only_if_that_is_accepted() {
     let database = Database::Mysql(Mysql::start().await);
     let (shell, line) = signups(&database, "copies", "mark int").await;
     let line = format!(
         "{line} --column id=payload.id --key id --set sink.mysql.ledger=copied --set sink.mysql.replica=true \
          --set sink.mysql.follow_source=false"
     );
-    let trigger = |name: &str| {
-        format!("CREATE TRIGGER {name} BEFORE INSERT ON copies FOR EACH ROW SET NEW.mark = 7")
-    };
-    database.sql(&trigger("wanted")).await;
-    let line = accepting(&line, &refused(&shell, &line, "triggers_fire").await);
-    succeeds(&shell, &line).await;
+    let trigger = "CREATE TRIGGER marks BEFORE INSERT ON copies FOR EACH ROW SET NEW.mark = 7";
+    database.sql(trigger).await;
+    assert_ended(&shell.run(&line).await, 78, "DROP TRIGGER `shop`.`marks`;");
+    assert_eq!(
+        refused(&shell, &line, "triggers_fire").await,
+        "triggers_fire"
+    );
+    // The entries of earlier releases have a digest.
+    succeeds(&shell, &accepting(&line, "triggers_fire:1a2b3c")).await;
     assert_eq!(database.sql("SELECT * FROM copies").await, ["1|7"]);
+}
 
-    database.sql(&trigger("other")).await;
-    assert_ended(&shell.run(&line).await, 78, "DROP TRIGGER `shop`.`other`;");
-    database.sql("DROP TRIGGER other").await;
+/// The line is refused until its entry is listed, or the printed SQL has run.
+async fn needs_entry_or_sql(database: &Database, shell: &Shell, line: &str, name: &str) {
+    let output = refusal(shell, line).await;
+    assert_eq!(entry(&output, name), name);
+    succeeds(shell, &accepting(line, name)).await;
+    refused(shell, line, name).await;
+    let sql = printed(&output, "ALTER TABLE");
+    database.sql(sql.split(';').next().unwrap()).await;
+    succeeds(shell, line).await;
+}
+
+#[tokio::test]
+async fn an_unlogged_table_is_refused_with_or_without_a_ledger() {
+    let database = Database::Postgres(Postgres::start().await);
+    let identity = "stream text, stream_sequence bigint, timestamp timestamptz, UNIQUE (stream, stream_sequence, timestamp)";
+    for (table, columns, flags) in [
+        ("plain", identity, ""),
+        ("own", "name text", "--set sink.postgres.ledger=applied"),
+    ] {
+        let (shell, line) = signups(&database, table, columns).await;
+        database
+            .sql(&format!(
+                "ALTER TABLE {table} DROP CONSTRAINT {table}_pkey, SET UNLOGGED"
+            ))
+            .await;
+        let line = format!("{line} --column id=payload.id {flags}");
+        needs_entry_or_sql(&database, &shell, &line, "table_unlogged").await;
+    }
+}
+
+#[tokio::test]
+async fn deletes_are_refused_for_a_table_that_cannot_mark_them() {
+    let database = Database::sqlite();
+    let (shell, line) = signups(
+        &database,
+        "users",
+        "stream_sequence integer, stream_created text",
+    )
+    .await;
+    let line = format!("{line} --column id=payload.id --key id");
     succeeds(&shell, &line).await;
+    let deleting = format!("{line} --set 'sink.sqlite.delete_when=payload.id == 2'");
+    needs_entry_or_sql(&database, &shell, &deleting, "deletes_unmarked").await;
+    shell.client.publish("orders.gone", r#"{"id":2}"#).await;
+    succeeds(&shell, &deleting).await;
+    assert_eq!(
+        database.sql("SELECT id FROM users WHERE deleted").await,
+        ["2"]
+    );
 }
 
 async fn a_parquet_column_keeps_its_type(shell: &Shell, destination: &str) {
@@ -140,11 +189,11 @@ async fn a_parquet_column_keeps_its_type(shell: &Shell, destination: &str) {
     write_file("total", "integer");
     store(RUN, "10").await;
     write_file("total", "decimal(12,2)");
-    let token = refused(shell, RUN, "type_changed").await;
+    let listed = refused(shell, RUN, "type_changed").await;
     let check = shell.run("jetsink check --connect").await;
-    assert!(check.text().contains(&token), "{check:?}");
+    assert!(check.text().contains(&listed), "{check:?}");
 
-    store(&accepting(RUN, &token), "4.49").await;
+    store(&accepting(RUN, &listed), "4.49").await;
     // The newest object has the new type now.
     store(RUN, "5.5").await;
     write_file("exact", "text");

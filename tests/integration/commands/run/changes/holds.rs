@@ -6,10 +6,11 @@ use std::process::Command;
 
 use jetsink_harness::shell::Shell;
 use jetsink_harness::{ServerKind, Tmpfs, sequences};
+use serde_json::json;
 
 use super::support::{
-    RUN, Service, Snapshot, TO_TABLE, accepting, concurrently, execute, goes_on, init, order,
-    pipeline, refused, select, set, shell_with_orders, stored, succeeds,
+    RUN, Service, Snapshot, TO_TABLE, accepting, assert_quiet, concurrently, execute, goes_on,
+    init, order, pipeline, refused, select, set, shell_with_orders, stored, succeeds,
 };
 
 const GONE: &str = "destination_gone";
@@ -21,15 +22,15 @@ async fn keyed_pipeline() -> Shell {
     .await
 }
 
-/// Both a backfill and a daemon stop with one token, and change nothing. Returns the daemon.
+/// Both a backfill and a daemon stop with one entry, and change nothing. Returns the daemon.
 async fn held_service(shell: &Shell, name: &str) -> (Service, String) {
     order(shell, "orders.eu").await;
-    let token = refused(shell, RUN, name).await;
+    let listed = refused(shell, RUN, name).await;
     let before = Snapshot::of(shell).await;
     let service = Service::start(shell, "");
-    assert_eq!(service.holds(name).await, token);
+    assert_eq!(service.holds(name).await, listed);
     assert_eq!(Snapshot::of(shell).await, before);
-    (service, token)
+    (service, listed)
 }
 
 async fn goes_on_by_itself(shell: &Shell, service: Service) {
@@ -42,10 +43,10 @@ async fn goes_on_by_itself(shell: &Shell, service: Service) {
 async fn a_vanished_keyed_table_holds_until_it_is_restored() {
     let shell = keyed_pipeline().await;
     execute(&shell, "ALTER TABLE orders RENAME TO backup");
-    let (service, token) = held_service(&shell, GONE).await;
+    let (service, listed) = held_service(&shell, GONE).await;
     assert_eq!(
         refused(&shell, "jetsink check --connect", GONE).await,
-        token
+        listed
     );
     execute(&shell, "ALTER TABLE backup RENAME TO orders");
     goes_on_by_itself(&shell, service).await;
@@ -53,17 +54,18 @@ async fn a_vanished_keyed_table_holds_until_it_is_restored() {
 }
 
 #[tokio::test]
-async fn a_vanished_database_is_created_with_a_token_at_a_reload_but_only_once() {
+async fn a_vanished_database_is_created_with_an_entry_at_a_reload_but_only_once() {
     let shell = keyed_pipeline().await;
     succeeds(&shell, "rm a.db*").await;
-    let (service, token) = held_service(&shell, GONE).await;
-    set(&shell, "consumer.accept", &format!("['{token}']"));
+    let (service, listed) = held_service(&shell, GONE).await;
+    set(&shell, "consumer.accept", &format!("['{listed}']"));
     service.signal_reload();
     goes_on_by_itself(&shell, service).await;
     assert_eq!(stored(&shell, "a.db"), [2]);
 
+    assert_eq!(listed, "destination_gone:1");
     succeeds(&shell, "rm a.db*").await;
-    assert_ne!(refused(&shell, RUN, GONE).await, token);
+    assert_ne!(refused(&shell, RUN, GONE).await, listed);
 }
 
 #[tokio::test]
@@ -88,26 +90,81 @@ async fn a_holding_daemon_goes_on_after_the_advised_load() {
 }
 
 #[tokio::test]
-async fn a_vanished_table_without_a_key_and_an_emptied_keyed_table_go_on() {
-    let appending = pipeline(TO_TABLE).await;
-    execute(&appending, "DROP TABLE orders");
-    let keyed = keyed_pipeline().await;
-    execute(&keyed, "DELETE FROM orders");
-    for shell in [appending, keyed] {
-        goes_on(&shell, RUN).await;
-        assert_eq!(stored(&shell, "a.db"), [2]);
+async fn a_table_without_a_key_holds_too_unless_its_destination_rotates() {
+    concurrently([ServerKind::Old, ServerKind::New].map(async |kind| {
+        let shell = shell_with_orders(kind).await;
+        let line = format!("{RUN} {TO_TABLE}");
+        succeeds(&shell, &line).await;
+        execute(&shell, "DROP TABLE orders");
+        refused(&shell, &line, GONE).await;
+        for sequence in [2, 3] {
+            succeeds(&shell, "rm a.db*").await;
+            assert_quiet(&goes_on(&shell, &accepting(&line, "destination_rotates")).await);
+            assert_eq!(stored(&shell, "a.db"), [sequence]);
+        }
+    }))
+    .await;
+}
+
+#[tokio::test]
+async fn a_destination_that_vanishes_under_a_daemon_holds_until_the_advised_load() {
+    let losses = [
+        "python3 -c \"import sqlite3; sqlite3.connect('a.db').execute('DROP TABLE orders')\"",
+        "rm a.db*",
+    ];
+    concurrently(losses.map(async |loss| {
+        let shell = pipeline(TO_TABLE).await;
+        let service = Service::start(&shell, "");
+        service.ready().await;
+        succeeds(&shell, loss).await;
+        order(&shell, "orders.eu").await;
+        service.holds(GONE).await;
+        assert!(service.log().contains("--load-again"), "{}", service.log());
+        succeeds(&shell, "jetsink run --load-again").await;
+        goes_on_by_itself(&shell, service).await;
+        assert_eq!(stored(&shell, "a.db"), [1, 2]);
+    }))
+    .await;
+}
+
+#[tokio::test]
+async fn an_inbox_and_a_shipped_or_removed_directory_go_on() {
+    for table in [pipeline(TO_TABLE).await, keyed_pipeline().await] {
+        execute(&table, "DELETE FROM orders");
+        goes_on(&table, RUN).await;
+        assert_eq!(stored(&table, "a.db"), [2]);
+    }
+    let archive = pipeline("--stream ORDERS --to out").await;
+    for (shipping, sequence) in [("rm out/*.ndjson", 2), ("rm -r out", 3)] {
+        succeeds(&archive, shipping).await;
+        assert_quiet(&goes_on(&archive, RUN).await);
+        assert_eq!(sequences(&archive.path("out")), [sequence]);
     }
 }
 
+#[tokio::test]
+async fn a_target_stream_is_gone_only_if_it_has_had_a_message() {
+    let shell = shell_with_orders(ServerKind::New).await;
+    let copies = json!({ "name": "COPIES", "subjects": ["copies.>"] });
+    shell.client.create_stream(&copies).await;
+    let line =
+        format!("{RUN} --stream ORDERS --to stream:COPIES/copies.a --where 'payload.id > 1'");
+    succeeds(&shell, &line).await;
+    goes_on(&shell, &line).await;
+    shell.client.api("STREAM.DELETE.COPIES", &json!(null)).await;
+    shell.client.create_stream(&copies).await;
+    refused(&shell, &line, GONE).await;
+}
+
 /// A file system that keeps its files while it is not mounted in the directory `disk` of a shell.
-struct Disk {
+pub(super) struct Disk {
     files: Tmpfs,
     mount_point: PathBuf,
     is_mounted: bool,
 }
 
 impl Disk {
-    fn mounted_in(shell: &Shell) -> Self {
+    pub(super) fn mounted_in(shell: &Shell) -> Self {
         let mut disk = Self {
             files: Tmpfs::mount("16m"),
             mount_point: shell.path("disk"),
@@ -125,7 +182,7 @@ impl Disk {
         assert!(self.is_mounted, "this test needs the right to mount");
     }
 
-    fn unmount(&mut self) {
+    pub(super) fn unmount(&mut self) {
         let mut unmount = Command::new("umount");
         let status = unmount.arg("-l").arg(&self.mount_point).status();
         self.is_mounted = !status.is_ok_and(|status| status.success());
@@ -172,11 +229,11 @@ async fn an_unmounted_disk_holds_until_it_returns() {
 }
 
 #[tokio::test]
-async fn a_token_accepts_a_disk_that_will_not_return() {
+async fn an_entry_accepts_a_disk_that_will_not_return() {
     concurrently(ON_DISK.map(async |to| {
         let (shell, _disk) = pipeline_without_its_disk(to).await;
-        let token = refused(&shell, RUN, "disk_missing").await;
-        goes_on(&shell, &accepting(RUN, &token)).await;
+        let listed = refused(&shell, RUN, "disk_missing").await;
+        goes_on(&shell, &accepting(RUN, &listed)).await;
         goes_on(&shell, RUN).await;
         assert_eq!(on_disk(&shell, to), [2, 3]);
     }))

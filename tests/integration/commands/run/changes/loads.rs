@@ -65,8 +65,7 @@ async fn a_load_without_the_file_and_the_table_proposes_the_columns_again() {
     let line = "jetsink run --stream ORDERS --to sqlite:a.db --propose-columns --yes --until-end";
     let shell = shell_with_orders(ServerKind::New).await;
     let load = format!("{line} --load-again");
-    is_refused(&shell, &load, "nothing to load again").await;
-    succeeds(&shell, line).await;
+    succeeds(&shell, &load).await;
     succeeds(&shell, "rm a.db* jetsink.toml").await;
     is_refused(&shell, line, "--load-again").await;
     goes_on(&shell, &load).await;
@@ -179,14 +178,13 @@ async fn a_start_that_would_skip_messages_is_refused() {
 }
 
 #[tokio::test]
-async fn a_missing_durable_and_one_without_a_fixed_start_are_refused() {
+async fn a_durable_without_a_fixed_start_is_refused() {
     let shell = shell_with_orders(ServerKind::New).await;
     init(
         &shell,
         &format!("{TO_TABLE} --set consumer.deliver_policy=new"),
     )
     .await;
-    is_refused(&shell, LOAD, "does not exist").await;
     succeeds(&shell, RUN).await;
     goes_on(&shell, RUN).await;
     is_refused(&shell, LOAD, "--since").await;
@@ -248,7 +246,7 @@ async fn the_ledgers_of_postgres_and_mysql_are_forgotten() {
 }
 
 #[tokio::test]
-async fn own_statements_run_again_with_a_token_that_serves_once() {
+async fn own_statements_run_again_with_an_entry_for_their_last_sequence() {
     let shell = shell_with_orders(ServerKind::New).await;
     execute(&shell, "CREATE TABLE orders (id integer)");
     init(&shell, &format!("{TO_TABLE} {LEDGER}")).await;
@@ -261,8 +259,8 @@ async fn own_statements_run_again_with_a_token_that_serves_once() {
     goes_on(&shell, RUN).await;
     execute(&shell, "DELETE FROM orders WHERE id = 2");
     let line = format!("{LOAD} --from-sequence 2");
-    let token = refused(&shell, &line, REPEATS).await;
-    let line = accepting(&line, &token);
+    let listed = refused(&shell, &line, REPEATS).await;
+    let line = accepting(&line, &listed);
     succeeds(&shell, &line).await;
     assert_eq!(ids(&shell), [1, 2]);
     let entries: Vec<i64> = select(
@@ -271,19 +269,49 @@ async fn own_statements_run_again_with_a_token_that_serves_once() {
         "SELECT stream_sequence FROM applied ORDER BY 1",
     );
     assert_eq!(entries, [1, 2]);
-    assert_ne!(refused(&shell, &line, REPEATS).await, token);
+    goes_on(&shell, RUN).await;
+    refused(&shell, &line, REPEATS).await;
 }
 
 #[tokio::test]
-async fn a_token_in_the_file_sends_no_request_a_third_time() {
+async fn an_entry_in_the_file_does_not_accept_the_repeat_of_later_messages() {
     let endpoint = Endpoint::start();
     let shell = pipeline(&format!("--stream ORDERS --to {}/hook", endpoint.url())).await;
-    let token = refused(&shell, LOAD, REPEATS).await;
-    set(&shell, "consumer.accept", &format!("['{token}']"));
+    assert_eq!(refused(&shell, LOAD, REPEATS).await, "load_repeats:1");
+    set(&shell, "consumer.accept", "['load_repeats:1']");
     succeeds(&shell, LOAD).await;
-    refused(&shell, LOAD, REPEATS).await;
     goes_on(&shell, RUN).await;
+    assert_eq!(refused(&shell, LOAD, REPEATS).await, "load_repeats:2");
     assert_eq!(received(&endpoint, "hook"), [1, 1, 2]);
+}
+
+#[tokio::test]
+async fn one_line_serves_a_development_loop_and_counts_what_it_writes() {
+    let cases = [("", &[1, 2, 3][..]), ("--from-sequence 2", &[2, 3])];
+    concurrently(cases.map(async |(start, expected)| {
+        let shell = shell_with_orders(ServerKind::New).await;
+        let line = format!("{LOAD} --stream ORDERS --to sqlite:a.db {start}");
+        goes_on(&shell, &line).await;
+        let summary = format!(
+            "has written 1 message, and the destination had {} already",
+            expected.len() - 1
+        );
+        assert_ended(&goes_on(&shell, &line).await, 0, &summary);
+        execute(&shell, "DROP TABLE orders");
+        succeeds(&shell, &line).await;
+        assert_eq!(stored(&shell, "a.db"), expected);
+    }))
+    .await;
+}
+
+#[tokio::test]
+async fn a_changed_line_repeats_no_request_as_a_first_load() {
+    let (shell, endpoint) = (shell_with_orders(ServerKind::New).await, Endpoint::start());
+    let to = format!("--stream ORDERS --to {}", endpoint.url());
+    succeeds(&shell, &format!("{RUN} {to}/a")).await;
+    for start in ["", "--since 1h"] {
+        refused(&shell, &format!("{LOAD} {to}/b {start}"), "replay").await;
+    }
 }
 
 #[tokio::test]

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::support::{
     FILE, MASK, RUN, Snapshot, concurrently, durable_in, edit, order, printed, received, record,
-    select, set, shell_with_orders, shell_with_stream, succeeds,
+    select, shell_with_orders, shell_with_stream, succeeds,
 };
 
 const LINE: &str = "jetsink run --stream ORDERS --until-end";
@@ -67,7 +67,6 @@ async fn a_corrected_command_continues_at_the_old_position() {
         let to = "--to 'command:sh handle.sh'";
         assert!(refusal.contains(to), "{refusal}");
         let position = addition(&refusal, "--durable");
-        assert!(!position.contains("consumer.accept"), "{position}");
         succeeds(&shell, &format!("{LINE} {to} {position}")).await;
         assert_eq!(fs::read_to_string(shell.path("seen")).unwrap(), "2\n");
     }))
@@ -97,7 +96,7 @@ async fn a_corrected_table_continues_at_the_old_position() {
 }
 
 #[tokio::test]
-async fn a_corrected_file_continues_with_the_printed_token() {
+async fn a_corrected_file_continues_with_the_printed_entry() {
     let endpoint = Endpoint::start();
     let (shell, refusal) = after_earlier_run(RUN, async |shell| {
         let to = format!("--to '{}/{{payload.id}}'", endpoint.url());
@@ -105,15 +104,19 @@ async fn a_corrected_file_continues_with_the_printed_token() {
         edit(shell, FILE, "{payload.id}", "{{payload.id}}");
     })
     .await;
-    let setting = addition(&refusal, "consumer.accept");
+    let setting = addition(&refusal, "accept = ");
     let checked = shell.run("jetsink check --connect").await;
     assert_eq!(checked.code, Some(78), "{}", checked.combined());
     assert!(checked.text().contains(&setting), "{}", checked.combined());
 
     edit(&shell, FILE, "{{payload.id}}", "{payload.id}");
     assert_ended(&shell.run(RUN).await, 78, "destination_changed");
-    let (key, tokens) = setting.split_once(" = ").unwrap();
-    set(&shell, key, tokens);
+    edit(
+        &shell,
+        FILE,
+        "[consumer]",
+        &format!("[consumer]\n{setting}"),
+    );
     succeeds(&shell, RUN).await;
     assert_eq!(received(&endpoint, ""), [2]);
 }

@@ -33,9 +33,9 @@ async fn a_passed_variable_that_is_now_unset_is_refused() {
     succeeds(&shell, &with_variable).await;
 
     order(&shell, "orders.eu").await;
-    let token = refused(&shell, &run, "variable_unset").await;
+    let listed = refused(&shell, &run, "variable_unset").await;
     succeeds(&shell, &with_variable).await;
-    goes_on(&shell, &accepting(&run, &token)).await;
+    goes_on(&shell, &accepting(&run, &listed)).await;
     assert_eq!(ids(&shell, "a.json"), [1, 2]);
     assert_eq!(ids(&shell, "default.json"), [3]);
 }
@@ -49,8 +49,8 @@ async fn another_variable_on_a_derived_durable_is_refused() {
     goes_on(&shell, &run("a.json")).await;
 
     order(&shell, "orders.eu").await;
-    let token = refused(&shell, &run("b.json"), "destination_changed").await;
-    succeeds(&shell, &accepting(&run("b.json"), &token)).await;
+    let listed = refused(&shell, &run("b.json"), "destination_changed").await;
+    succeeds(&shell, &accepting(&run("b.json"), &listed)).await;
     assert_eq!(ids(&shell, "a.json"), [1, 2]);
     assert_eq!(ids(&shell, "b.json"), [3]);
 }
@@ -68,13 +68,13 @@ async fn another_working_directory_is_refused_only_with_a_relative_file() {
     assert_eq!(ids(&shell, "all.json"), [1, 2]);
 
     let moved = format!("cd other && {relative}");
-    let token = refused(&shell, &moved, "directory_changed").await;
+    let listed = refused(&shell, &moved, "directory_changed").await;
     // A check often runs on another machine than the daemon.
     let check = moved.replace(RUN, "jetsink check --connect");
     let report = shell.run(&check).await.combined();
     assert!(report.contains("durable_state"), "{report}");
     assert!(!report.contains("directory_changed"), "{report}");
-    succeeds(&shell, &accepting(&moved, &token)).await;
+    succeeds(&shell, &accepting(&moved, &listed)).await;
     assert_eq!(ids(&shell, "a.json"), [1]);
     assert_eq!(ids(&shell, "other/a.json"), [2]);
 }

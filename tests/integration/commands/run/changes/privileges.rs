@@ -80,6 +80,17 @@ async fn least_privileges_go_on_without_a_violation() {
 }
 
 #[tokio::test]
+async fn a_load_needs_no_more_than_its_printed_permissions() {
+    let mut shell = shell_with_orders(ServerKind::New).await;
+    init(&shell, TO_TABLE).await;
+    goes_on(&shell, RUN).await;
+    let permissions = succeeds(&shell, "jetsink permissions --for load").await;
+    restrict(&mut shell, &permissions.text()).await;
+    succeeds(&shell, "rm a.db* && jetsink run --load-again --since 1h").await;
+    assert_eq!(stored(&shell, "a.db"), [1, 2]);
+}
+
+#[tokio::test]
 async fn a_denied_update_costs_one_line_in_the_log_of_the_server() {
     let mut shell = shell_with_orders(ServerKind::New).await;
     create_durable(&shell, "Read by a pipeline of jetsink").await;
@@ -133,9 +144,9 @@ async fn a_durable_of_another_tool_is_never_changed_and_still_keeps_its_mask() {
 
     unset(&shell, "transform");
     order(&shell, "orders.eu").await;
-    let token = refused(&shell, RUN, "mask_lost").await;
+    let listed = refused(&shell, RUN, "mask_lost").await;
     assert_eq!(record_of_advisory_reader(&shell).await, recorded);
-    succeeds(&shell, &accepting(RUN, &token)).await;
+    succeeds(&shell, &accepting(RUN, &listed)).await;
     goes_on(&shell, RUN).await;
     assert_eq!(emails(&shell, "a.db"), [MASKED, MASKED, EMAIL, EMAIL]);
     assert_eq!(durable_config(&shell).await, before);

@@ -62,7 +62,7 @@ async fn try_loss(name: &str, strong: &str, weak: &str) {
     let shell = protected_pipeline(strong).await;
     order(&shell, "orders.eu").await;
     protect(&shell, weak);
-    let token = refused(&shell, RUN, name).await;
+    let listed = refused(&shell, RUN, name).await;
 
     protect(&shell, strong);
     succeeds(&shell, RUN).await;
@@ -70,7 +70,7 @@ async fn try_loss(name: &str, strong: &str, weak: &str) {
     assert!(exposed(&shell).is_empty(), "{strong}");
 
     protect(&shell, weak);
-    goes_on(&shell, &accepting(RUN, &token)).await;
+    goes_on(&shell, &accepting(RUN, &listed)).await;
     // The accepted pipeline is now the record.
     goes_on(&shell, RUN).await;
     assert_eq!(exposed(&shell), [3, 4], "{weak}");
@@ -143,8 +143,8 @@ async fn another_hash_key_is_refused_and_the_same_key_in_another_file_goes_on() 
 
     set(&shell, "transform.hash_key_file", "'other.key'");
     order(&shell, "orders.eu").await;
-    let token = refused(&shell, RUN, "hash_key_changed").await;
-    succeeds(&shell, &accepting(RUN, &token)).await;
+    let listed = refused(&shell, RUN, "hash_key_changed").await;
+    succeeds(&shell, &accepting(RUN, &listed)).await;
     let hashes = emails(&shell, "a.db");
     assert_eq!(hashes[0], hashes[1]);
     assert_ne!(hashes[1], hashes[2]);
@@ -158,9 +158,9 @@ async fn a_section_that_replaces_a_shared_mask_is_refused_also_without_a_record(
     edit(&shell, FILE, "[nats]", "extends = 'shared.toml'\n[nats]");
     let own = "[{ mask = ['payload.card'] }]";
     set(&shell, "transform.rules", own);
-    let token = refused(&shell, RUN, "shared_rule_lost").await;
+    let listed = refused(&shell, RUN, "shared_rule_lost").await;
     let offline = refused(&shell, "jetsink check", "shared_rule_lost").await;
-    assert_eq!(offline, token);
+    assert_eq!(offline, listed);
 
     let both = "[{ mask = ['payload.card', 'payload.email'] }]";
     set(&shell, "transform.rules", both);
@@ -168,10 +168,10 @@ async fn a_section_that_replaces_a_shared_mask_is_refused_also_without_a_record(
     assert_eq!(emails(&shell, "a.db"), [MASKED]);
 
     set(&shell, "transform.rules", own);
-    let accepted = accepting(RUN, &token);
-    // The record has the mask by now, and that loss has a token of its own.
+    let accepted = accepting(RUN, &listed);
+    // The record has the mask by now, and that loss has an entry of its own.
     let recorded = refused(&shell, &accepted, "mask_lost").await;
-    goes_on(&shell, &accepting(RUN, &format!("{token},{recorded}"))).await;
+    goes_on(&shell, &accepting(RUN, &format!("{listed},{recorded}"))).await;
     assert_eq!(emails(&shell, "a.db"), [MASKED, EMAIL]);
 }
 
@@ -185,8 +185,8 @@ async fn a_new_durable_needs_the_mask_of_another_with_its_destination() {
 
     order(&shell, "orders.eu").await;
     let unmasked = format!("{run} --subject orders.eu");
-    let token = refused(&shell, &unmasked, "mask_lost").await;
-    succeeds(&shell, &accepting(&unmasked, &token)).await;
+    let listed = refused(&shell, &unmasked, "mask_lost").await;
+    succeeds(&shell, &accepting(&unmasked, &listed)).await;
     assert_eq!(emails(&shell, "a.db"), [MASKED, EMAIL]);
 }
 
@@ -223,4 +223,24 @@ async fn another_spelling_of_a_destination_needs_its_masks_too() {
     let hook = format!("{RUN} --stream ORDERS --to {}", endpoint.url());
     succeeds(&shell, &format!("{hook} {MASK} --durable hook")).await;
     refused(&shell, &hook.replace("127.0.0.1", "localhost"), "mask_lost").await;
+}
+
+#[tokio::test]
+async fn a_section_that_replaces_a_shared_filter_is_refused() {
+    let shell = shell_with_orders(ServerKind::New).await;
+    init(&shell, TO_TABLE).await;
+    fs::write(
+        shell.path("shared.toml"),
+        "transform.where = 'payload.id > 1'",
+    )
+    .unwrap();
+    edit(&shell, FILE, "[nats]", "extends = 'shared.toml'\n[nats]");
+    set(&shell, "transform.rules", MASK_RULES);
+    assert_eq!(
+        refused(&shell, RUN, "shared_rule_lost").await,
+        "shared_rule_lost:where"
+    );
+    set(&shell, "transform.where", "'payload.id >= 2'");
+    goes_on(&shell, RUN).await;
+    assert_eq!(emails(&shell, "a.db"), [MASKED]);
 }

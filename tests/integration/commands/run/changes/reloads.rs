@@ -8,9 +8,9 @@ use jetsink_harness::shell::Shell;
 use jetsink_harness::{Endpoint, ServerKind, ensure, eventually, on_both};
 
 use super::support::{
-    EMAIL, FILE, MASK, MASK_RULES, MASKED, RUN, Service, TO_TABLE, configure, edit, emails, init,
-    order, pipeline, received, record, records, refused, set, shell_with_orders, stored, succeeds,
-    unset,
+    EMAIL, FILE, MASK, MASK_RULES, MASKED, RUN, Service, TO_TABLE, concurrently, configure, edit,
+    emails, init, order, pipeline, received, record, records, refused, set, shell_with_orders,
+    stored, succeeds, unset,
 };
 
 async fn store_order(shell: &Shell) {
@@ -19,7 +19,7 @@ async fn store_order(shell: &Shell) {
 }
 
 #[tokio::test]
-async fn a_reload_that_loses_a_mask_keeps_the_old_pipeline_until_it_has_the_token() {
+async fn a_reload_that_loses_a_mask_keeps_the_old_pipeline_until_it_has_the_entry() {
     // The old server keeps no record, so the rules in effect count.
     on_both(async |kind| {
         let shell = shell_with_orders(kind).await;
@@ -27,11 +27,11 @@ async fn a_reload_that_loses_a_mask_keeps_the_old_pipeline_until_it_has_the_toke
         let service = Service::start(&shell, "--dlq-init");
         service.ready().await;
         unset(&shell, "transform");
-        let token = service.refuses_reload("mask_lost").await;
+        let listed = service.refuses_reload("mask_lost").await;
         store_order(&shell).await;
         service.ready().await;
 
-        set(&shell, "consumer.accept", &format!("['{token}']"));
+        set(&shell, "consumer.accept", &format!("['{listed}']"));
         service.reloads().await;
         store_order(&shell).await;
         service.stop().await;
@@ -41,17 +41,67 @@ async fn a_reload_that_loses_a_mask_keeps_the_old_pipeline_until_it_has_the_toke
 }
 
 #[tokio::test]
-async fn a_reload_to_another_url_keeps_the_old_pipeline_until_it_has_the_token() {
+async fn a_refused_file_that_hides_more_holds_until_a_reload_is_applied() {
+    // Refused by the record, by a missing decision, as an invalid file, and at its start.
+    let mistakes = [
+        ("transform.rules", MASK_RULES),
+        ("dead_letter.include_payload", ""),
+        ("delivery.no_such_key", "1"),
+        ("sink.sqlite.table", "'elsewhere'"),
+    ];
+    concurrently(mistakes.map(async |(key, value)| {
+        let misspelt = MASK.replace("payload.email", "payload.emial");
+        let shell = pipeline(&format!("{TO_TABLE} {misspelt}")).await;
+        let service = Service::start(&shell, "");
+        service.ready().await;
+        set(
+            &shell,
+            "transform.rules",
+            "[{ mask = ['payload.emial', 'payload.email'] }]",
+        );
+        let complete = fs::read(shell.path(FILE)).unwrap();
+        match value {
+            "" => unset(&shell, key),
+            value => set(&shell, key, value),
+        }
+        service.signal_reload();
+        service.holds_with("hides or encrypts payload.email").await;
+        order(&shell, "orders.eu").await;
+
+        fs::write(shell.path(FILE), complete).unwrap();
+        service.reloads().await;
+        shell.client.drained("ORDERS", "d").await;
+        service.ready().await;
+        service.stop().await;
+        assert_eq!(emails(&shell, "a.db"), [EMAIL, MASKED], "{key}");
+    }))
+    .await;
+}
+
+#[tokio::test]
+async fn an_invalid_file_with_the_same_masks_leaves_the_pipeline_running() {
+    let shell = pipeline(&format!("{TO_TABLE} {MASK}")).await;
+    let service = Service::start(&shell, "");
+    service.ready().await;
+    set(&shell, "delivery.no_such_key", "1");
+    service.keeps_settings().await;
+    store_order(&shell).await;
+    service.ready().await;
+    service.stop().await;
+}
+
+#[tokio::test]
+async fn a_reload_to_another_url_keeps_the_old_pipeline_until_it_has_the_entry() {
     let endpoint = Endpoint::start();
     let flags = format!("--stream ORDERS --durable d --to {}/first", endpoint.url());
     let shell = pipeline(&flags).await;
     let service = Service::start(&shell, "");
     service.ready().await;
     edit(&shell, FILE, "/first", "/second");
-    let token = service.refuses_reload("destination_changed").await;
+    let listed = service.refuses_reload("destination_changed").await;
     store_order(&shell).await;
 
-    set(&shell, "consumer.accept", &format!("['{token}']"));
+    set(&shell, "consumer.accept", &format!("['{listed}']"));
     service.reloads().await;
     store_order(&shell).await;
     service.stop().await;

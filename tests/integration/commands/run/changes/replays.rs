@@ -5,35 +5,27 @@ use jetsink_harness::shell::assert_ended;
 use jetsink_harness::{Endpoint, ServerKind};
 
 use super::support::{
-    FILE, RUN, accepting, concurrently, configure, edit, execute, goes_on, order, pipeline,
-    received, refused, select, shell_with_orders, succeeds, token, word_after,
+    FILE, RUN, accepting, concurrently, configure, edit, entry, execute, goes_on, order, pipeline,
+    received, refused, select, shell_with_orders, succeeds, word_after,
 };
 
 #[tokio::test]
-async fn the_printed_remedy_for_a_changed_line_sends_each_order_once() {
-    let cases = [
-        ("/other", "--durable "),
-        (" --subject orders.eu", "--from-sequence "),
-    ];
-    concurrently(cases.map(async |(change, remedy)| {
-        let shell = shell_with_orders(ServerKind::New).await;
-        let endpoint = Endpoint::start();
-        let run = format!("{RUN} --stream ORDERS --to {}", endpoint.url());
-        succeeds(&shell, &run).await;
-        order(&shell, "orders.eu").await;
+async fn the_printed_start_for_other_subjects_sends_each_order_once() {
+    let (shell, endpoint) = (shell_with_orders(ServerKind::New).await, Endpoint::start());
+    let run = format!("{RUN} --stream ORDERS --to {}", endpoint.url());
+    succeeds(&shell, &run).await;
+    order(&shell, "orders.eu").await;
 
-        let changed = format!("{run}{change}");
-        let ran = shell.run(&changed).await;
-        assert_ended(&ran, 78, &token(&ran.err, "replay"));
-        let value = word_after(&ran.err, remedy);
-        succeeds(&shell, &format!("{changed} {remedy}{value}")).await;
-        assert_eq!(received(&endpoint, "/"), [1, 2]);
-    }))
-    .await;
+    let changed = format!("{run} --subject orders.eu");
+    let ran = shell.run(&changed).await;
+    assert_ended(&ran, 78, "replay:1");
+    let start = word_after(&ran.err, "--from-sequence ").trim_end_matches(';');
+    succeeds(&shell, &format!("{changed} --from-sequence {start}")).await;
+    assert_eq!(received(&endpoint, "/"), [1, 2]);
 }
 
 #[tokio::test]
-async fn init_and_check_print_the_token_of_a_replay() {
+async fn init_and_check_print_the_entry_of_a_replay() {
     let shell = shell_with_orders(ServerKind::New).await;
     let endpoint = Endpoint::start();
     let to = format!("--stream ORDERS --to {}", endpoint.url());
@@ -43,7 +35,7 @@ async fn init_and_check_print_the_token_of_a_replay() {
     for line in [&of_flags, "jetsink check --connect", RUN] {
         assert_eq!(
             refused(&shell, line, "replay").await,
-            token(&saved.err, "replay")
+            entry(&saved.err, "replay")
         );
     }
     assert_eq!(received(&endpoint, "/"), [1]);
@@ -81,12 +73,12 @@ async fn a_narrower_line_beside_a_ledger_is_refused() {
         succeeds(&shell, &init).await;
 
         let narrower = format!("{RUN} -c narrow.toml");
-        let token = refused(&shell, &narrower, "replay").await;
+        let listed = refused(&shell, &narrower, "replay").await;
         let go_on = if is_accepted {
-            accepting(&narrower, &token)
+            accepting(&narrower, &listed)
         } else {
             let refusal = shell.run(&narrower).await.err;
-            let start = word_after(&refusal, "consumer.start_sequence = ");
+            let start = word_after(&refusal, " start_sequence = ");
             configure(&shell, "narrow.toml", |settings| {
                 settings
                     .set("consumer.deliver_policy", "start_sequence")
@@ -129,7 +121,7 @@ async fn a_pipeline_that_takes_over_a_collected_directory_is_refused() {
     goes_on(&shell, &format!("{run} && rm box/*")).await;
 
     let edited = format!("{run} --subject orders.eu");
-    let token = refused(&shell, &edited, "replay").await;
-    succeeds(&shell, &accepting(&edited, &token)).await;
+    let listed = refused(&shell, &edited, "replay").await;
+    succeeds(&shell, &accepting(&edited, &listed)).await;
     assert_eq!(files_below(&shell.path("box")).len(), 2);
 }

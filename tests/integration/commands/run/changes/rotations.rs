@@ -6,8 +6,8 @@ use jetsink_harness::shell::{Shell, assert_ended};
 use jetsink_harness::{Endpoint, ServerKind};
 
 use super::support::{
-    FILE, RUN, TO_TABLE, edit, goes_on, init, order, received, refused, select, set,
-    shell_with_orders, stored, succeeds, unset,
+    RUN, TO_TABLE, concurrently, goes_on, init, received, select, set, shell_with_orders, stored,
+    succeeds, unset,
 };
 
 async fn shell_with_recipients() -> Shell {
@@ -101,33 +101,25 @@ async fn a_rotated_key_of_signatures_goes_on_and_the_revoked_one_is_rejected() {
 }
 
 #[tokio::test]
-async fn a_rotated_secret_in_a_url_goes_on_only_on_a_named_durable() {
-    let shell = shell_with_orders(ServerKind::New).await;
-    let endpoint = Endpoint::start();
-    let use_secret = |secret: &str| {
-        let url = format!("{}/{secret}", endpoint.url());
-        fs::write(shell.path("url"), url).unwrap();
-    };
-    init(
-        &shell,
-        &format!("--stream ORDERS --durable named --to {}", endpoint.url()),
-    )
+async fn a_rotated_secret_in_a_url_goes_on_with_each_kind_of_durable() {
+    concurrently(["", "--durable named"].map(async |durable| {
+        let (shell, endpoint) = (shell_with_orders(ServerKind::New).await, Endpoint::start());
+        let use_secret = |secret: &str| {
+            fs::write(shell.path("url"), format!("{}/{secret}", endpoint.url())).unwrap();
+        };
+        init(
+            &shell,
+            &format!("--stream ORDERS {durable} --to {}", endpoint.url()),
+        )
+        .await;
+        unset(&shell, "sink.http.url");
+        set(&shell, "sink.http.url_file", "'url'");
+        use_secret("first");
+        succeeds(&shell, RUN).await;
+        use_secret("second");
+        goes_on(&shell, RUN).await;
+        assert_eq!(received(&endpoint, "/first"), [1]);
+        assert_eq!(received(&endpoint, "/second"), [2]);
+    }))
     .await;
-    unset(&shell, "sink.http.url");
-    set(&shell, "sink.http.url_file", "'url'");
-    use_secret("first");
-    succeeds(&shell, RUN).await;
-    use_secret("second");
-    goes_on(&shell, RUN).await;
-    assert_eq!(received(&endpoint, "/first"), [1]);
-    assert_eq!(received(&endpoint, "/second"), [2]);
-
-    // Nobody has chosen the position of a derived durable for what may be another recipient.
-    edit(&shell, FILE, "named", "http-00000000000a");
-    use_secret("third");
-    succeeds(&shell, RUN).await;
-    use_secret("fourth");
-    order(&shell, "orders.eu").await;
-    refused(&shell, RUN, "destination_changed").await;
-    assert!(received(&endpoint, "/fourth").is_empty());
 }

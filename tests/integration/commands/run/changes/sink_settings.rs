@@ -6,8 +6,8 @@ use jetsink_harness::{Endpoint, MqttClient, ServerKind};
 use serde_json::json;
 
 use super::support::{
-    MASK, RUN, TO_TABLE, accepting, edit, emails, goes_on, order, pipeline, refused, select,
-    shell_with_orders, stored, succeeds, token,
+    MASK, RUN, TO_TABLE, accepting, edit, emails, entry, goes_on, order, pipeline, refused, select,
+    shell_with_orders, stored, succeeds,
 };
 
 #[tokio::test]
@@ -19,12 +19,12 @@ async fn a_forgotten_delete_rule_of_a_table_is_refused() {
     succeeds(&shell, &deleting).await;
 
     order(&shell, "orders.gone").await;
-    let token = refused(&shell, &run, "setting_lost").await;
+    let listed = refused(&shell, &run, "setting_lost").await;
     succeeds(&shell, &deleting).await;
     assert_eq!(deleted(), [true]);
 
     order(&shell, "orders.gone").await;
-    succeeds(&shell, &accepting(&run, &token)).await;
+    succeeds(&shell, &accepting(&run, &listed)).await;
     let versions: Vec<i64> = select(&shell, "a.db", "SELECT stream_sequence FROM orders");
     assert_eq!(versions, [3]);
 }
@@ -47,7 +47,7 @@ async fn a_forgotten_body_or_delete_rule_of_a_webhook_is_refused() {
     let of_body = refused(&shell, &format!("{run} {DELETES}"), "setting_lost").await;
     let forgetful = format!("{run} {BODY}");
     let of_deletes = refused(&shell, &accepting(&forgetful, &of_body), "setting_lost").await;
-    assert_ne!(of_body, of_deletes);
+    assert_eq!(of_deletes, "setting_lost:body,setting_lost:delete_when");
     succeeds(&shell, &accepting(&forgetful, &of_deletes)).await;
     let requests = endpoint.accepted();
     let methods = Vec::from_iter(requests.iter().map(|request| request.method.as_str()));
@@ -102,8 +102,8 @@ async fn an_added_retain_goes_on_and_a_forgotten_one_is_refused() {
     succeeds(&shell, &run).await;
     goes_on(&shell, &format!("{run} --set sink.mqtt.retain=true")).await;
     order(&shell, "orders.eu").await;
-    let token = refused(&shell, &run, "setting_lost").await;
-    let accepted = shell.run(&accepting(&run, &token)).await;
+    let listed = refused(&shell, &run, "setting_lost").await;
+    let accepted = shell.run(&accepting(&run, &listed)).await;
     assert_ended(&accepted, 0, "complete: 1 stored");
 
     let mut reader = MqttClient::connect(broker.port(), "reader").await;
@@ -122,8 +122,8 @@ async fn flags_without_the_columns_of_a_file_are_refused() {
 
     order(&shell, "orders.eu").await;
     let fewer = format!("{RUN} {flags}");
-    let token = refused(&shell, &fewer, "columns_lost").await;
-    succeeds(&shell, &accepting(&fewer, &token)).await;
+    let listed = refused(&shell, &fewer, "columns_lost").await;
+    succeeds(&shell, &accepting(&fewer, &listed)).await;
     let sql = "SELECT card IS NULL FROM orders ORDER BY id";
     assert_eq!(select::<bool>(&shell, "a.db", sql), [false, false, true]);
 }
@@ -148,7 +148,7 @@ async fn a_saved_file_does_not_overrule_a_mask_and_no_proposal_erases_its_column
     .await;
     for _ in 0..2 {
         let elsewhere = shell.run(&format!("cd $(mktemp -dp .) && {propose}")).await;
-        assert_ended(&elsewhere, 78, &token(&elsewhere.err, "columns_lost"));
+        assert_ended(&elsewhere, 78, &entry(&elsewhere.err, "columns_lost"));
     }
     assert_eq!(stored(&shell, "a.db"), [1]);
     succeeds(&shell, &propose).await;
@@ -180,8 +180,8 @@ async fn the_mirror_of_a_bucket_whose_keys_expire_without_markers_is_refused() {
         )
     };
 
-    let token = refused(&shell, &mirror("accepted.db"), "expiry_unmarked").await;
-    succeeds(&shell, &accepting(&mirror("accepted.db"), &token)).await;
+    let listed = refused(&shell, &mirror("accepted.db"), "expiry_unmarked").await;
+    succeeds(&shell, &accepting(&mirror("accepted.db"), &listed)).await;
     // A history keeps expired values on purpose.
     succeeds(&shell, &to("history.db")).await;
     bucket["allow_msg_ttl"] = json!(true);

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use self::Expected::{Exact, ForeignDirectory, MustBeEmpty, Refused, TooSoon, VanishedDurable};
 use super::support::{
     Contents, FILE, RUN, Snapshot, Witness, accepting, concurrently, durable_in, edit, order,
-    printed, record, refused, set, succeeds, word_after,
+    printed, record, refused, set, succeeds, unset, word_after,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,9 +26,25 @@ enum Change {
     CopiedFile,
     /// `--load-again`, although the destination still has its message.
     LoadedAgain,
+    /// The line that names the durable gets another destination.
+    CopiedLine,
+    /// The same file gets another destination.
+    EditedFile,
+    LostFilter,
 }
 
-const CHANGES: [Change; 7] = [
+impl Change {
+    /// The changes that take their durable along are tried with a name of the user's, and with a derived one.
+    const fn has_named_durable(self) -> bool {
+        matches!(self, Self::CopiedLine | Self::LostFilter)
+    }
+
+    const fn keeps_durable_for_other_destination(self) -> bool {
+        matches!(self, Self::CopiedFile | Self::CopiedLine | Self::EditedFile)
+    }
+}
+
+const CHANGES: [Change; 10] = [
     Change::OtherDestination,
     Change::OtherSubjects,
     Change::DroppedMask,
@@ -36,6 +52,9 @@ const CHANGES: [Change; 7] = [
     Change::LostDurable,
     Change::CopiedFile,
     Change::LoadedAgain,
+    Change::CopiedLine,
+    Change::EditedFile,
+    Change::LostFilter,
 ];
 
 /// A refusal writes nothing, and leaves the record as it was.
@@ -43,7 +62,7 @@ const CHANGES: [Change; 7] = [
 enum Expected {
     /// The run continues, and its destination then has each message once.
     Exact,
-    /// The run is refused, and goes on with the token of this name.
+    /// The run is refused, and goes on with the entry of this name.
     Refused(&'static str),
     /// The directory belongs to another durable. The run is refused, and goes on with that durable.
     ForeignDirectory,
@@ -58,26 +77,27 @@ enum Expected {
 const REPLAY: Expected = Refused("replay");
 const REPEATS: Expected = Refused("load_repeats");
 const UNMASKED: Expected = Refused("mask_lost");
+const UNFILTERED: Expected = Refused("filter_lost");
 const MOVED: Expected = Refused("destination_changed");
 
 /// The outcome of each of `CHANGES`.
 #[rustfmt::skip]
-const TABLE: [(&str, [Expected; 7]); 15] = [
-    ("file",          [Exact,  ForeignDirectory, UNMASKED, UNMASKED, VanishedDurable, MOVED, MustBeEmpty]),
-    ("files",         [Exact,  ForeignDirectory, UNMASKED, UNMASKED, VanishedDurable, MOVED, Exact]),
-    ("object_store",  [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED, Exact]),
-    ("iceberg",       [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED, Exact]),
-    ("sqlite",        [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED, Exact]),
-    ("postgres",      [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED, Exact]),
-    ("mysql",         [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED, Exact]),
-    ("clickhouse",    [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED, Exact]),
-    ("elasticsearch", [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED, Exact]),
-    ("stdout",        [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED, Exact]),
-    ("exec",          [REPLAY, REPLAY,           UNMASKED, UNMASKED, REPLAY,          MOVED, REPEATS]),
-    ("http",          [REPLAY, REPLAY,           UNMASKED, UNMASKED, REPLAY,          MOVED, REPEATS]),
-    ("kafka",         [REPLAY, REPLAY,           UNMASKED, UNMASKED, REPLAY,          MOVED, REPEATS]),
-    ("mqtt",          [REPLAY, REPLAY,           UNMASKED, UNMASKED, REPLAY,          MOVED, REPEATS]),
-    ("nats",          [REPLAY, REPLAY,           UNMASKED, UNMASKED, REPLAY,          MOVED, TooSoon]),
+const TABLE: [(&str, [Expected; 10]); 15] = [
+    ("file",          [Exact,  ForeignDirectory, UNMASKED, UNMASKED, VanishedDurable, MOVED, MustBeEmpty, MOVED, MOVED, UNFILTERED]),
+    ("files",         [Exact,  ForeignDirectory, UNMASKED, UNMASKED, VanishedDurable, MOVED, Exact,       MOVED, MOVED, UNFILTERED]),
+    ("object_store",  [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED, Exact,       MOVED, MOVED, UNFILTERED]),
+    ("iceberg",       [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED, Exact,       MOVED, MOVED, UNFILTERED]),
+    ("sqlite",        [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED, Exact,       MOVED, MOVED, UNFILTERED]),
+    ("postgres",      [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED, Exact,       MOVED, MOVED, UNFILTERED]),
+    ("mysql",         [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED, Exact,       MOVED, MOVED, UNFILTERED]),
+    ("clickhouse",    [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED, Exact,       MOVED, MOVED, UNFILTERED]),
+    ("elasticsearch", [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED, Exact,       MOVED, MOVED, UNFILTERED]),
+    ("stdout",        [Exact,  Exact,            UNMASKED, UNMASKED, Exact,           MOVED, Exact,       MOVED, MOVED, UNFILTERED]),
+    ("exec",          [REPLAY, REPLAY,           UNMASKED, UNMASKED, REPLAY,          MOVED, REPEATS,     MOVED, MOVED, UNFILTERED]),
+    ("http",          [REPLAY, REPLAY,           UNMASKED, UNMASKED, REPLAY,          MOVED, REPEATS,     MOVED, MOVED, UNFILTERED]),
+    ("kafka",         [REPLAY, REPLAY,           UNMASKED, UNMASKED, REPLAY,          MOVED, REPEATS,     MOVED, MOVED, UNFILTERED]),
+    ("mqtt",          [REPLAY, REPLAY,           UNMASKED, UNMASKED, REPLAY,          MOVED, REPEATS,     MOVED, MOVED, UNFILTERED]),
+    ("nats",          [REPLAY, REPLAY,           UNMASKED, UNMASKED, REPLAY,          MOVED, TooSoon,     MOVED, MOVED, UNFILTERED]),
 ];
 
 const MASKS: &str = r#"--set 'transform.rules=[{mask=["payload.email", "payload.card"]}]' --set dead_letter.include_payload=true"#;
@@ -133,14 +153,10 @@ impl Cell<'_> {
         let shell = self.store_first_of_two_orders().await;
         let durable = durable_in(&shell, FILE);
         let flags = self.make_change(&shell, &durable).await;
-        let line = match self.change {
-            Change::LoadedAgain => format!("{RUN} --load-again"),
-            Change::OtherDestination
-            | Change::OtherSubjects
-            | Change::DroppedMask
-            | Change::LostFile
-            | Change::LostDurable
-            | Change::CopiedFile => format!("{RUN} {flags}"),
+        let line = if self.change == Change::LoadedAgain {
+            format!("{RUN} --load-again")
+        } else {
+            format!("{RUN} {flags}")
         };
 
         let before = self.contents(&shell).await;
@@ -188,7 +204,13 @@ impl Cell<'_> {
         let copies = json!({ "name": "COPIES", "subjects": ["copies.>"] });
         shell.client.create_stream(&copies).await;
         order(&shell, "orders.eu").await;
-        let init = format!("jetsink init {} --subject orders.eu {MASKS}", self.lines[0]);
+        let mut init = format!("jetsink init {} --subject orders.eu {MASKS}", self.lines[0]);
+        init.extend(
+            self.change
+                .has_named_durable()
+                .then_some(" --durable named"),
+        );
+        init.extend((self.change == Change::LostFilter).then_some(" --where 'payload.id > 0'"));
         succeeds(&shell, &init).await;
         assert_ended(&shell.run(RUN).await, 0, "complete: 1 stored");
         order(&shell, "orders.eu").await;
@@ -198,6 +220,10 @@ impl Cell<'_> {
     /// Returns the flags of the changed run.
     async fn make_change(&self, shell: &Shell, durable: &str) -> String {
         let [first, other] = &self.lines;
+        let elsewhere = match self.sink {
+            "stdout" => "--stream ORDERS --to out",
+            _ => other,
+        };
         match self.change {
             Change::OtherDestination => format!("{other} --subject orders.eu {MASKS}"),
             Change::OtherSubjects => format!("{first} {MASKS}"),
@@ -215,15 +241,23 @@ impl Cell<'_> {
                 String::new()
             }
             Change::LoadedAgain => String::new(),
-            Change::CopiedFile => {
-                let other = match self.sink {
-                    "stdout" => "--stream ORDERS --to out",
-                    _ => other,
-                };
-                let init = format!("jetsink init {other} --subject orders.eu {MASKS} -o copy.toml");
+            Change::LostFilter => {
+                unset(shell, "transform.where");
+                String::new()
+            }
+            Change::CopiedLine => {
+                format!("{elsewhere} --subject orders.eu {MASKS} --durable {durable}")
+            }
+            Change::CopiedFile | Change::EditedFile => {
+                let init =
+                    format!("jetsink init {elsewhere} --subject orders.eu {MASKS} -o copy.toml");
                 succeeds(shell, &init).await;
                 edit(shell, "copy.toml", &durable_in(shell, "copy.toml"), durable);
-                "-c copy.toml".to_owned()
+                if self.change == Change::CopiedFile {
+                    return "-c copy.toml".to_owned();
+                }
+                fs::rename(shell.path("copy.toml"), shell.path(FILE)).unwrap();
+                String::new()
             }
         }
     }
@@ -243,10 +277,15 @@ impl Cell<'_> {
             Change::OtherDestination => self.sink != "stdout",
             Change::OtherSubjects | Change::LostDurable => matches!(self.expected, Exact | REPLAY),
             Change::LoadedAgain => self.expected != TooSoon,
-            Change::DroppedMask | Change::LostFile | Change::CopiedFile => false,
+            Change::DroppedMask
+            | Change::LostFile
+            | Change::CopiedFile
+            | Change::CopiedLine
+            | Change::EditedFile
+            | Change::LostFilter => false,
         };
         let delivered: &[u64] = if is_new_durable { &[1, 2] } else { &[2] };
-        if self.sink == "stdout" && self.change != Change::CopiedFile {
+        if self.sink == "stdout" && !self.change.keeps_durable_for_other_destination() {
             let lines = ran.lines().into_iter();
             let sequences = Vec::from_iter(lines.map(|line| line["stream_sequence"].clone()));
             assert_eq!(sequences, delivered, "{cell}");
@@ -260,7 +299,9 @@ impl Cell<'_> {
         let repeats = matches!(self.expected, REPLAY | REPEATS) && !is_dropped;
         let wanted = match self.change {
             Change::OtherDestination => [Contents::Messages(1), Contents::Messages(2)],
-            Change::CopiedFile => [Contents::Messages(1), Contents::Messages(1)],
+            Change::CopiedFile | Change::CopiedLine | Change::EditedFile => {
+                [Contents::Messages(1), Contents::Messages(1)]
+            }
             Change::OtherSubjects | Change::LostDurable | Change::LoadedAgain if repeats => {
                 [Contents::Messages(3), Contents::Missing]
             }
@@ -268,6 +309,7 @@ impl Cell<'_> {
             | Change::LostDurable
             | Change::DroppedMask
             | Change::LoadedAgain
+            | Change::LostFilter
             | Change::LostFile => [Contents::Messages(2), Contents::Missing],
         };
         for (found, wanted) in self.contents(shell).await.into_iter().zip(wanted) {
@@ -283,7 +325,7 @@ impl Cell<'_> {
     }
 }
 
-/// Runs a line that is refused without a token.
+/// Runs a line that is refused without an entry.
 async fn refused_with_remedy(shell: &Shell, line: &str, code: i32) -> String {
     let before = Snapshot::of(shell).await;
     let ran = shell.run(line).await;

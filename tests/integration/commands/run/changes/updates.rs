@@ -73,7 +73,8 @@ async fn a_stream_that_later_imposes_an_inactive_threshold_keeps_its_durables() 
         .await
         .assert_success();
     edit(&shell, "jetsink.toml", "\"true\"", "\"cat\"");
-    shell.run("jetsink consumer apply").await.assert_success();
+    let apply = "JETSINK_CONSUMER__ACCEPT=destination_changed:cat jetsink consumer apply";
+    shell.run(apply).await.assert_success();
     let durable = shell.client.consumer_info("ORDERS", "d").await;
     assert_eq!(
         durable["config"]["inactive_threshold"],

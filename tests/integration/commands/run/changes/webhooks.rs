@@ -23,9 +23,9 @@ async fn a_delete_that_names_no_document_is_refused() {
         )
     };
     let without_streams = line("a").replace("--dlq-init", "");
-    let token = refused(&shell, &without_streams, "deletes_all").await;
+    let listed = refused(&shell, &without_streams, "deletes_all").await;
     assert!(endpoint.accepted().is_empty());
-    succeeds(&shell, &accepting(&line("a"), &token)).await;
+    succeeds(&shell, &accepting(&line("a"), &listed)).await;
     succeeds(&shell, &format!("{} -H 'Id: {{payload.id}}'", line("b"))).await;
     let delete_url = "--set 'sink.http.delete_url=/c/{payload.id}'";
     succeeds(&shell, &format!("{} {delete_url}", line("c"))).await;

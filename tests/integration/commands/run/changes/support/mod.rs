@@ -17,7 +17,9 @@ use rusqlite::types::FromSql;
 use rusqlite::{Connection, OpenFlags};
 use serde_json::{Value, json};
 
-pub(crate) use self::refusal::{Snapshot, accepting, accepting_by_variable, refused, token};
+pub(crate) use self::refusal::{
+    Snapshot, accepting, accepting_by_variable, entry, refusal, refused,
+};
 pub(super) use self::service::Service;
 pub(super) use self::witness::{Contents, Witness};
 

@@ -4,7 +4,7 @@ use jetsink_harness::shell::{Job, Shell};
 use jetsink_harness::{DEADLINE, ensure, eventually, free_port, request};
 use rustix::process::Signal;
 
-use super::refusal::{find_token, token};
+use super::refusal::{entry, find_entry};
 
 const RELOADED: &str = "the configuration was reloaded";
 const KEPT: &str = "everything stays as it was";
@@ -41,20 +41,24 @@ impl Service {
         self.responds("/readyz", 200, "").await;
     }
 
-    /// Waits until the log has a token of this name.
+    /// Waits until the log has an entry of this name.
     pub(crate) async fn prints(&self, name: &str) -> String {
-        eventually(&format!("the log has a token {name}"), async || {
-            find_token(&self.log(), name).ok_or_else(|| self.log())
+        eventually(&format!("the log has an entry {name}"), async || {
+            find_entry(&self.log(), name).ok_or_else(|| self.log())
         })
         .await
     }
 
-    /// Waits until the daemon is alive but not ready, with a token of this name in log and status.
+    /// Waits until the daemon is alive but not ready, with an entry of this name in log and status.
     pub(crate) async fn holds(&self, name: &str) -> String {
-        let token = self.prints(name).await;
-        self.responds("/readyz?verbose", 503, &token).await;
+        let listed = self.prints(name).await;
+        self.holds_with(&listed).await;
+        listed
+    }
+
+    pub(crate) async fn holds_with(&self, text: &str) {
+        self.responds("/readyz?verbose", 503, text).await;
         self.responds("/livez", 200, "").await;
-        token
     }
 
     pub(crate) fn signal_reload(&self) {
@@ -75,10 +79,15 @@ impl Service {
         self.reload_until(RELOADED).await;
     }
 
-    /// Sends a reload that must be refused. Returns its token of this name.
-    pub(crate) async fn refuses_reload(&self, name: &str) -> String {
+    /// Sends a reload that must be refused.
+    pub(crate) async fn keeps_settings(&self) {
         self.reload_until(KEPT).await;
-        token(&self.log(), name)
+    }
+
+    /// As [`keeps_settings`](Self::keeps_settings). Returns its entry of this name.
+    pub(crate) async fn refuses_reload(&self, name: &str) -> String {
+        self.keeps_settings().await;
+        entry(&self.log(), name)
     }
 
     /// Returns the log of the daemon, which must exit with 0.

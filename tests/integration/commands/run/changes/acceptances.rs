@@ -6,8 +6,8 @@ use serde_json::json;
 
 use super::support::{
     EMAIL, FILE, MASK, MASK_RULES, MASKED, RUN, TO_TABLE, accepting, concurrently, durable_in,
-    edit, emails, goes_on, init, order, pipeline, received, refused, set, shell_with_orders,
-    shell_with_stream, stored, succeeds, unset,
+    edit, emails, entry, goes_on, init, order, pipeline, received, refusal, refused, set,
+    shell_with_orders, shell_with_stream, stored, succeeds, unset,
 };
 
 const UNUSED: &str = "mask_lost:000000";
@@ -20,37 +20,38 @@ async fn unmasked_pipeline() -> Shell {
 }
 
 #[tokio::test]
-async fn a_token_depends_on_no_directory_and_no_position() {
+async fn an_entry_depends_on_no_directory_and_no_position() {
     let shell = unmasked_pipeline().await;
-    let token = refused(&shell, RUN, "mask_lost").await;
+    let listed = refused(&shell, RUN, "mask_lost").await;
+    assert_eq!(listed, "mask_lost:payload.email");
     goes_on(&shell, &format!("{RUN} {MASK}")).await;
     succeeds(&shell, &format!("mkdir ci && cp {FILE} ci/deployed.toml")).await;
     let check = "cd ci && jetsink check --connect -c deployed.toml";
-    assert_eq!(refused(&shell, check, "mask_lost").await, token);
+    assert_eq!(refused(&shell, check, "mask_lost").await, listed);
 
-    let accepted = shell.run(&accepting(check, &token)).await;
+    let accepted = shell.run(&accepting(check, &listed)).await;
     assert!(
         matches!(accepted.code, Some(0 | 2)),
         "{}",
         accepted.combined()
     );
     // A check records nothing.
-    assert_eq!(refused(&shell, RUN, "mask_lost").await, token);
+    assert_eq!(refused(&shell, RUN, "mask_lost").await, listed);
 }
 
 #[tokio::test]
-async fn a_token_works_as_a_flag_as_a_variable_and_in_the_file() {
+async fn an_entry_works_as_a_flag_as_a_variable_and_in_the_file() {
     let ways = [
-        "RUN --set consumer.accept=TOKEN",
-        "RUN --set consumer.accept=replay:000000,TOKEN",
-        "JETSINK_CONSUMER__ACCEPT=TOKEN RUN",
-        r#"sed -i 's/^\[consumer\]/&\naccept = ["TOKEN"]/' jetsink.toml && RUN"#,
+        "RUN --set consumer.accept=ENTRY",
+        "RUN --set consumer.accept=replay:000000,ENTRY",
+        "JETSINK_CONSUMER__ACCEPT=ENTRY RUN",
+        r#"sed -i 's/^\[consumer\]/&\naccept = ["ENTRY"]/' jetsink.toml && RUN"#,
     ];
     concurrently(ways.map(async |way| {
         let shell = unmasked_pipeline().await;
-        let token = refused(&shell, RUN, "mask_lost").await;
-        let line = way.replace("RUN", RUN).replace("TOKEN", &token);
-        // The second run no longer needs its token.
+        let listed = refused(&shell, RUN, "mask_lost").await;
+        let line = way.replace("RUN", RUN).replace("ENTRY", &listed);
+        // The second run no longer needs its entry.
         goes_on(&shell, &line).await;
         goes_on(&shell, RUN).await;
         assert_eq!(emails(&shell, "a.db"), [MASKED, EMAIL, EMAIL], "{way}");
@@ -59,28 +60,22 @@ async fn a_token_works_as_a_flag_as_a_variable_and_in_the_file() {
 }
 
 #[tokio::test]
-async fn a_token_accepts_only_its_own_loss_of_its_own_durable() {
+async fn an_entry_accepts_only_the_loss_that_it_names() {
     let shell = unmasked_pipeline().await;
-    let token = refused(&shell, &accepting(RUN, UNUSED), "mask_lost").await;
-
-    let other = format!("{RUN} --stream ORDERS --durable other --to sqlite:b.db");
-    succeeds(&shell, &format!("{other} {MASK}")).await;
-    let of_other = refused(&shell, &accepting(&other, &token), "mask_lost").await;
-    assert_ne!(of_other, token);
-
-    set(
-        &shell,
-        "transform.rules",
-        "[{ mask = ['payload.email', 'payload.card'] }]",
-    );
+    for useless in [UNUSED, "mask_lost", "mask_lost:payload"] {
+        refused(&shell, &accepting(RUN, useless), "mask_lost").await;
+    }
+    let both = "[{ mask = ['payload.email', 'payload.card'] }]";
+    set(&shell, "transform.rules", both);
     goes_on(&shell, RUN).await;
     unset(&shell, "transform");
-    let of_both = refused(&shell, &accepting(RUN, &token), "mask_lost").await;
-    assert_ne!(of_both, token);
+    let line = accepting(RUN, "mask_lost:payload.email");
+    let advised = refused(&shell, &line, "mask_lost").await;
+    assert_eq!(advised, "mask_lost:payload.email,mask_lost:payload.card");
 }
 
 #[tokio::test]
-async fn an_unused_token_is_no_error_and_changes_no_derived_name() {
+async fn an_unused_entry_is_no_error_and_changes_no_derived_name() {
     let shell = shell_with_orders(ServerKind::New).await;
     let flags = "--stream ORDERS --to sqlite:a.db";
     let without = succeeds(&shell, &format!("{RUN} {flags}")).await;
@@ -99,23 +94,36 @@ async fn an_unused_token_is_no_error_and_changes_no_derived_name() {
 }
 
 #[tokio::test]
-async fn a_spent_token_of_a_move_accepts_no_second_move() {
-    let endpoint = Endpoint::start();
-    let flags = format!("--stream ORDERS --durable d --to {}/first", endpoint.url());
+async fn a_move_is_accepted_by_its_url_and_only_the_same_file_may_return() {
+    let (first, second) = (Endpoint::start(), Endpoint::start());
+    let flags = format!("--stream ORDERS --durable d --to {}/v1", first.url());
     let shell = pipeline(&flags).await;
-    edit(&shell, FILE, "/first", "/second");
-    let token = refused(&shell, RUN, "destination_changed").await;
-    set(&shell, "consumer.accept", &format!("['{token}']"));
-    goes_on(&shell, RUN).await;
+    let write_to = |url: String| set(&shell, "sink.http.url", &format!("'{url}'"));
+    write_to(format!("{}/v2/secret", second.url()));
+    let output = refusal(&shell, RUN).await;
+    assert!(!output.contains("/v2"), "{output}");
+    let listed = entry(&output, "destination_changed");
+    assert_eq!(
+        listed,
+        format!("destination_changed:http://127.0.0.1:{}", second.port())
+    );
+    let narrower = format!("['destination_changed:{}/v2']", second.url());
+    set(&shell, "consumer.accept", &narrower);
     goes_on(&shell, RUN).await;
 
-    edit(&shell, FILE, "/second", "/third");
-    order(&shell, "orders.eu").await;
-    let second = refused(&shell, RUN, "destination_changed").await;
-    assert_ne!(second, token);
-    succeeds(&shell, &accepting(RUN, &second)).await;
-    assert_eq!(received(&endpoint, "/second"), [2, 3]);
-    assert_eq!(received(&endpoint, "/third"), [4]);
+    for other in [
+        format!("{}/v3", second.url()),
+        format!("{}/v2", first.url()),
+    ] {
+        write_to(other);
+        refused(&shell, RUN, "destination_changed").await;
+    }
+    refused(&shell, &format!("{RUN} {flags}"), "destination_changed").await;
+    write_to(format!("{}/v1", first.url()));
+    unset(&shell, "consumer.accept");
+    goes_on(&shell, RUN).await;
+    assert_eq!(received(&first, "/"), [1, 3]);
+    assert_eq!(received(&second, "/"), [2]);
 }
 
 #[tokio::test]
