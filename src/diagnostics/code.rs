@@ -174,8 +174,8 @@ codes! {
     Held = "held" {
         title: "The pipeline holds its messages",
         part: Pipeline,
-        remedy: "Make the repair that the text names. To go on without it, add the entry that \
-            the text names to consumer.accept, and send SIGHUP.",
+        remedy: "Make the repair that the text names. If it offers an entry, you can instead add that \
+            to consumer.accept, and send SIGHUP.",
     }
 
     [warnings]

@@ -242,6 +242,7 @@ pub(super) async fn check_bound(
         may_be_gateway,
         // The open sink has reported these itself.
         to_be_created: _,
+        missing_tables: _,
         ..
     } = destination.unwrap_or_default();
     plan.past = past;

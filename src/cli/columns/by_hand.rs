@@ -60,7 +60,7 @@ fn several_tables(settings: &Settings, outline: &TableOutline) -> Option<&'stati
     settings.sink.abilities().sql?;
     let mut pipelines = settings.pipelines().into_iter();
     let differs = pipelines.any(|pipeline| pipeline.sink != settings.sink);
-    if outline.has_several_tables {
+    if !outline.listed_tables.is_empty() {
         Some("tables")
     } else {
         (differs || settings.has_sink_per_instance)

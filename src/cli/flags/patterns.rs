@@ -45,7 +45,7 @@ pub(crate) fn refuse_braces(draft: &Draft) -> Result<(), ExitCode> {
         return Ok(());
     }
     let outline = outline(draft)?;
-    if outline.has_several_tables || !outline.supports_ledger {
+    if !outline.listed_tables.is_empty() || !outline.supports_ledger {
         return Ok(());
     }
     let text = format!(

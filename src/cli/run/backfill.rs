@@ -141,8 +141,8 @@ pub(super) fn describe_losses(report: &Report) -> Vec<String> {
             counted(report.lost, "message")
         ));
     } else if report.may_have_lost {
-        let text = "The stream may have removed messages that jetsink had not read; if the destination lacks some, \
-                    raise the stream's limits.";
+        let text = "The stream may have removed messages that jetsink had not read, so the destination may lack some, \
+                    or keep a deleted key. Raise the stream's limits, or run jetsink more often.";
         sentences.push(text.to_owned());
     }
     if report.lost_in_flight > 0 {

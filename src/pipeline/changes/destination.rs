@@ -29,6 +29,9 @@ pub struct DestinationRecord {
     /// The brokers of Kafka. They are no part of the address, since a cluster can get others.
     #[serde(skip_serializing_if = "Option::is_none")]
     brokers: Option<String>,
+    /// A digest of the address without the host and the port of its URL.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    route: Option<String>,
     /// A digest of the URL's host, unless that is an IP address or `localhost`.
     #[serde(skip_serializing_if = "Option::is_none")]
     host: Option<String>,
@@ -47,6 +50,9 @@ pub struct DestinationRecord {
     /// The mount point of a local destination, unless that is the root.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) mount: Option<String>,
+    /// A digest of each name in `tables`. Only a writer records them, since it has created them.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    tables: BTreeSet<String>,
     /// A digest of the ledger's address.
     #[serde(rename = "keyed", skip_serializing_if = "Option::is_none")]
     ledger: Option<String>,
@@ -72,6 +78,7 @@ impl DestinationRecord {
         Self {
             destination: Some(facts.destination.clone()),
             brokers: kind.brokers().map(str::to_owned),
+            route: digest(address.route()),
             host: digest(address.host_name()),
             path: digest(facts.resolved_path()),
             within: digest(Some(address.within())),
@@ -99,7 +106,10 @@ impl DestinationRecord {
             .and_then(|command| command.directory.as_ref());
         let directory = directory.filter(|_| !settings.has_sink_per_instance);
         let mount = kind.local_path().and_then(mount_point_of);
+        let outline = settings.sink.table_outline().unwrap_or_default();
+        let tables = outline.listed_tables.iter();
         Self {
+            tables: tables.map(|name| table_digest(name)).collect(),
             directory: directory.map(|directory| directory.display().to_string()),
             mount: mount.map(|mount| mount.display().to_string()),
             ..Self::of(settings)
@@ -113,7 +123,12 @@ impl DestinationRecord {
         } else if self.address == recorded.address {
             self.directory.clone_from(&recorded.directory);
             self.mount.clone_from(&recorded.mount);
+            self.tables.clone_from(&recorded.tables);
         }
+    }
+
+    pub(super) fn has_written_table(&self, name: &str) -> bool {
+        self.tables.contains(&table_digest(name))
     }
 
     /// Whether this is a local path that does not lead to the `recorded` directory or file.
@@ -125,18 +140,18 @@ impl DestinationRecord {
     /// variable can have the address of a pod's node, so such a URL counts only by its host name.
     pub(super) fn has_left(&self, recorded: &Self) -> bool {
         if !self.has_hidden_url {
-            return self.differs_wholly_from(recorded);
+            let are_known = self.address.is_some() && recorded.address.is_some();
+            return (are_known && !self.is_shared_with(recorded))
+                || differ(&self.environment, &recorded.environment);
         }
         let has_other_table =
             !agree(&self.ledgers, &recorded.ledgers) && self.has_other_name(recorded);
         has_other_table || differ(&self.host, &recorded.host)
     }
 
-    /// As [`has_left`](Self::has_left), but each part of a URL counts.
-    pub(super) fn differs_wholly_from(&self, recorded: &Self) -> bool {
-        let are_known = self.address.is_some() && recorded.address.is_some();
-        (are_known && !self.is_shared_with(recorded))
-            || differ(&self.environment, &recorded.environment)
+    /// Whether the URL has another path or query, whatever its host and port.
+    pub(super) fn has_other_route(&self, recorded: &Self) -> bool {
+        differ(&self.route, &recorded.route) && !self.is_shared_with(recorded)
     }
 
     pub(super) fn has_other_address(&self, other: &Self) -> bool {
@@ -205,6 +220,10 @@ impl DestinationRecord {
 
 fn digest(text: Option<String>) -> Option<String> {
     Some(short_digest(&text?, DIGEST_BYTES))
+}
+
+fn table_digest(name: &str) -> String {
+    short_digest(name, PLACE_DIGEST_BYTES)
 }
 
 /// Whether both records have a value, and the values differ.

@@ -99,14 +99,21 @@ impl Review<'_> {
             return None;
         }
         let state = self.destination().await?;
-        // One of several tables can be missing because it is new.
-        let is_gone = state.is_missing && state.is_new();
+        // Other tables of the setting `tables` are missing because they are new.
+        let mut missing = state.missing_tables.iter();
+        let lost_table = missing.find(|name| recorded.has_written_table(name));
+        let is_gone = lost_table.is_some() || (state.is_missing && state.is_new());
+        let sink = self.settings.sink_facts();
+        let lost = match (lost_table, sink.ledger) {
+            (Some(name), _) => format!("into table {name}"),
+            (None, Some(name)) if state.missing_tables.is_empty() => format!("into ledger {name}"),
+            (None, _) => sink.destination,
+        };
         (is_gone && self.second_destination().await.is_none()).then(|| Harm {
             kind: HarmKind::DestinationGone,
             scope: Scope::sequence(position),
             seen: format!(
-                "the pipeline has written {}, which is gone, and durable {} does not deliver those messages again",
-                self.settings.sink_facts().destination,
+                "the pipeline has written {lost}, which is gone, and durable {} does not deliver those messages again",
                 self.settings.consumer.durable
             ),
             remedy: format!(

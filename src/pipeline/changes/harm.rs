@@ -139,7 +139,7 @@ impl Harm {
         self.scope != Scope::Unacceptable
     }
 
-    fn missing_entries(&self, accepted: &[String]) -> Vec<String> {
+    pub(super) fn missing_entries(&self, accepted: &[String]) -> Vec<String> {
         self.scope.missing_entries(self.kind.name(), accepted)
     }
 }

@@ -18,7 +18,7 @@ use tracing::{debug, warn};
 use super::gaps::Gaps;
 use super::harm::Refusal;
 use super::mark::{self, UsedDurable};
-use super::record::PipelineRecord;
+use super::record::{Departure, PipelineRecord};
 use super::review::{Review, find_advisory_reader};
 use super::update::{note_failure, store_record};
 use super::{letters, losses};
@@ -105,12 +105,11 @@ impl RecordKeeper {
         (settings, state.current.clone(), state.gaps.clone())
     }
 
-    /// Takes over what the review of the start has found. `leaves_destination`: a new destination need not
-    /// have the data of the recorded one.
-    pub(super) fn note_review(&self, review: &Review<'_>, leaves_destination: bool) {
+    /// Takes over what the review of the start has found.
+    pub(super) fn note_review(&self, review: &Review<'_>, departure: Option<Departure>) {
         let mut state = self.state.lock();
         let recorded = review.recorded();
-        state.current.leaves_destination |= leaves_destination;
+        state.current.departure = state.current.departure.or(departure);
         state.confirmed = Some(recorded.unwrap_or_else(|| state.current.clone()));
         state.at_server = match review.durable {
             Some(_) => review.holder().and_then(PipelineRecord::read),
@@ -177,7 +176,7 @@ impl RecordKeeper {
     pub(crate) fn note_reload(&self, new: &Settings) {
         let mut current = PipelineRecord::of_writer(new);
         let mut state = self.state.lock();
-        current.leaves_destination = state.current.leaves_destination;
+        current.departure = state.current.departure;
         if current != state.current {
             state.current = current;
             state.pending_since = Some(self.metrics.messages_committed.value());

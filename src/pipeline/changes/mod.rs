@@ -66,6 +66,7 @@ pub use self::load_again::{LoadError, LoadPlan};
 pub use self::losses::{
     describe_hidden, describe_subjects, hidden_scope, lost_protection, unapplied_protection,
 };
+use self::record::Departure;
 pub use self::record::PipelineRecord;
 pub use self::review::DestinationState;
 use self::review::Review;
@@ -103,8 +104,13 @@ pub async fn check_settings(connection: &Connection, settings: &Settings) -> Res
         pipeline.consumer.mode = BindMode::CreateIfMissing;
         if let Some(mut review) = look(connection, &pipeline, PipelineRecord::of).await {
             let mut harms = Box::pin(review.changes()).await;
-            // A proposal has yet to add the columns, and with them the zone.
-            harms.retain(|harm| harm.kind != HarmKind::ZoneUndecided);
+            // A proposal has yet to add the columns, and with them the zone and the handling of deletes.
+            harms.retain(|harm| {
+                !matches!(
+                    harm.kind,
+                    HarmKind::ZoneUndecided | HarmKind::DeletesUnmarked
+                )
+            });
             Refusal::unless_accepted(harms, &pipeline)?;
         }
     }
@@ -251,7 +257,8 @@ pub async fn record(connection: &Connection, settings: &Settings) -> Result<(), 
     let Some(mut review) = look(connection, settings, PipelineRecord::of).await else {
         return Ok(());
     };
-    review.current.leaves_destination = Box::pin(review.second_destination()).await.is_some();
+    let moved = Box::pin(review.second_destination()).await;
+    review.current.departure = moved.map(|_| Departure::Accepted);
     match &review.durable {
         Some(durable) => update::store_record(connection, settings, &review.current, durable).await,
         None => Ok(()),

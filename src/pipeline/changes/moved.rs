@@ -5,6 +5,7 @@ use std::path::Path;
 
 use jetsink_base::text::{on_one_line, short_digest};
 use jetsink_config::{self as config, ConsumerSetting, Environment, Settings};
+use jetsink_sinks_contract::UnrecognizedContents;
 
 use super::acceptance::Scope;
 use super::destination::agree;
@@ -27,12 +28,21 @@ impl Review<'_> {
         }
         let durable = self.durable.as_ref()?;
         // A mistyped destination, which has taken no message, may be corrected.
-        let is_divided = if self.current.is_beside_file_of(&recorded) {
+        let is_copy = self.current.is_beside_file_of(&recorded);
+        let is_divided = if is_copy {
             durable.has_settled() || durable.num_waiting > 0
         } else {
             durable.has_settled() && (former.is_some() || self.lacks_data(&recorded).await)
         };
-        is_divided.then(|| harm(&seen, self.settings))
+        let mut harm = is_divided.then(|| harm(&seen, self.settings))?;
+        if is_copy && is_accepted_only_by_copied_entry(&harm, &recorded, self.settings) {
+            harm.scope = Scope::Unacceptable;
+            harm.remedy = format!(
+                "an entry that both files have does not count, so remove the other file if this one replaces it, or {}",
+                harm.remedy
+            );
+        }
+        Some(harm)
     }
 
     /// A check can run on another machine than the daemon, or in another directory. So it judges a local
@@ -58,7 +68,15 @@ impl Review<'_> {
         } else {
             !sink.writes_to_stdout() && !recorded.target.is_other_format_of(&sink)
         };
-        !can_show || self.destination().await.is_some_and(|state| state.is_new())
+        if !can_show {
+            return true;
+        }
+        // A directory also looks new if its segments were moved without the hidden index.
+        self.destination().await.is_some_and(|state| state.is_new())
+            && !matches!(
+                self.unrecognized_contents().await,
+                Some(UnrecognizedContents::Segments { .. })
+            )
     }
 }
 
@@ -101,7 +119,7 @@ pub(super) fn describe_move(
     }
     // A copy with another secret is no rotation.
     let has_moved = current.target.has_left(&recorded.target)
-        || (is_copy && current.target.differs_wholly_from(&recorded.target));
+        || (is_copy && current.target.has_other_route(&recorded.target));
     let earlier = on_one_line(recorded.target.destination.as_deref().unwrap_or_default());
     let present = current.target.destination.as_deref().unwrap_or_default();
     has_moved.then(|| match current.target.leads_elsewhere_than(&recorded.target) {
@@ -114,18 +132,43 @@ pub(super) fn describe_move(
     })
 }
 
+/// An entry covers each path of its host, so one that came with a copied file would admit a second webhook.
+fn is_accepted_only_by_copied_entry(
+    harm: &Harm,
+    recorded: &PipelineRecord,
+    settings: &Settings,
+) -> bool {
+    let accepts = |entries: &[String]| harm.missing_entries(entries).is_empty();
+    let mut own = settings.consumer.accept.clone();
+    if !accepts(&own) {
+        return false;
+    }
+    let original = load_original(recorded);
+    own.retain(|entry| {
+        original
+            .as_ref()
+            .is_some_and(|original| !original.consumer.accept.contains(entry))
+    });
+    !accepts(&own)
+}
+
 /// For a sink whose address is unknown: whether the recorded file has other settings of the sink.
 fn has_other_unknown_sink(recorded: &PipelineRecord, settings: &Settings) -> bool {
-    let file = recorded.file.as_deref().map(Path::new);
-    let Some(file) = file.filter(|file| settings.sink_facts().address.is_unknown && file.is_file())
-    else {
-        return false;
-    };
-    let original = config::load(file, &Environment::of_process());
-    !original.is_ok_and(|original| {
-        let pipelines = original.settings.pipelines();
+    let has_same_sink = |original: Settings| {
+        let pipelines = original.pipelines();
         pipelines
             .iter()
             .any(|pipeline| pipeline.sink == settings.sink)
-    })
+    };
+    settings.sink_facts().address.is_unknown && !load_original(recorded).is_some_and(has_same_sink)
+}
+
+/// The present settings of the recorded file.
+fn load_original(recorded: &PipelineRecord) -> Option<Settings> {
+    // Whoever may change the durable can write its record, and so could name a device or a pipe.
+    let file = Path::new(recorded.file.as_ref()?);
+    let loaded = file
+        .is_file()
+        .then(|| config::load(file, &Environment::of_process()));
+    Some(loaded?.ok()?.settings)
 }

@@ -70,9 +70,17 @@ pub struct PipelineRecord {
     /// Whether this process has observed its variables, its directory and its disk.
     #[serde(skip)]
     pub(super) is_of_writer: bool,
-    /// Whether this process has been permitted to leave the recorded destination behind.
+    /// Why this process may leave the recorded destination behind.
     #[serde(skip)]
-    pub(super) leaves_destination: bool,
+    pub(super) departure: Option<Departure>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Departure {
+    /// The user has accepted that each destination has only some messages, so the file may return.
+    Accepted,
+    /// A load gives the new destination every message. A return would leave a gap that nobody has accepted.
+    Load,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -190,10 +198,13 @@ impl PipelineRecord {
         }
         let has_left = self.target.has_left(&recorded.target);
         self.target.has_published |= recorded.target.has_published && !has_left;
-        self.former = if has_left && self.leaves_destination {
+        self.former = if let Some(departure) = self.departure.filter(|_| has_left) {
             Some(Box::new(FormerDestination {
                 target: recorded.target.clone(),
-                file: recorded.file.clone(),
+                file: recorded
+                    .file
+                    .clone()
+                    .filter(|_| departure == Departure::Accepted),
             }))
         } else {
             let former = recorded.former.clone();
@@ -205,6 +216,17 @@ impl PipelineRecord {
             self.file.clone_from(&recorded.file);
         }
         self
+    }
+
+    /// This record with the masks, encryption and filter of `other`.
+    pub(super) fn with_rules_of(self, other: Self) -> Self {
+        Self {
+            protection: other.protection,
+            hash_key: other.hash_key,
+            filter: other.filter,
+            filtered: other.filtered,
+            ..self
+        }
     }
 
     /// Whether the `recorded` file still exists beside this pipeline's file. Then it was copied, not moved,

@@ -32,6 +32,7 @@ pub struct DestinationState {
     pub(super) past: DestinationHistory,
     /// The sink would create it, or it has never had a record.
     pub(super) is_missing: bool,
+    pub(super) missing_tables: Vec<String>,
     pub(super) only_appends: bool,
     pub(super) hazards: Vec<Hazard>,
 }
@@ -42,6 +43,7 @@ impl DestinationState {
         check.outage.is_none().then(|| Self {
             past: check.past.clone(),
             is_missing: !check.to_be_created.is_empty(),
+            missing_tables: check.missing_tables.clone(),
             only_appends: check.only_appends,
             hazards: check.hazards.clone(),
         })

@@ -9,6 +9,7 @@ use jetsink_sinks_contract::sql::checked::CheckedSink;
 use super::gone::{LedgerAudit, durable_ahead};
 use super::harm::{Harm, HarmKind, Refusal};
 use super::keeper::RecordKeeper;
+use super::record::Departure;
 use super::review::Review;
 use super::update::{annotate_holder, note_failure};
 use super::{letters, mark};
@@ -99,7 +100,11 @@ impl RecordKeeper {
         let durable = review.durable.as_ref();
         let begins_load =
             durable.is_some_and(|durable| durable.load_end().is_some() && !durable.has_settled());
-        self.note_review(&review, starts_afresh || begins_load);
+        let departure = starts_afresh.then_some(Departure::Accepted);
+        self.note_review(
+            &review,
+            departure.or(begins_load.then_some(Departure::Load)),
+        );
         let has_other_address = review
             .recorded()
             .is_some_and(|recorded| recorded.target.has_other_address(&review.current.target));

@@ -22,17 +22,10 @@ impl Review<'_> {
         if !stream.config.keeps_what_is_settled() {
             return None;
         }
-        let source = SourceNames::shared(&consumer.stream, &consumer.durable);
-        // A mirror has the times of its origin.
-        let first_time = nanoseconds(&stream.state.first_ts);
-        let since = Timestamp(stream.exists_since().min(first_time));
-        let since = consumer.start_time.map_or(since, |start| start.max(since));
-        let created = Timestamp(nanoseconds(&stream.created));
         let destination = settings.sink_facts().destination;
         // A start of the user's choice may well be the one that a remedy asks for.
         let is_start_named = consumer.start_sequence.is_some() || consumer.start_time.is_some();
-        let contents = settings.sink.unrecognized_contents(source, created, since);
-        match contents.await? {
+        match self.unrecognized_contents().await? {
             UnrecognizedContents::Segments {
                 last_named,
                 last_stored,
@@ -91,6 +84,20 @@ impl Review<'_> {
                 },
             }),
         }
+    }
+
+    pub(super) async fn unrecognized_contents(&self) -> Option<UnrecognizedContents> {
+        let (consumer, stream) = (&self.settings.consumer, self.stream.as_ref()?);
+        let source = SourceNames::shared(&consumer.stream, &consumer.durable);
+        // A mirror has the times of its origin.
+        let first_time = nanoseconds(&stream.state.first_ts);
+        let since = Timestamp(stream.exists_since().min(first_time));
+        let since = consumer.start_time.map_or(since, |start| start.max(since));
+        let created = Timestamp(nanoseconds(&stream.created));
+        self.settings
+            .sink
+            .unrecognized_contents(source, created, since)
+            .await
     }
 
     /// The durable that can have written the segments, or else the sequence after their last record.

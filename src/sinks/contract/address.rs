@@ -139,6 +139,15 @@ impl SinkAddress {
         Some(address.replace("\npublic.", "\n"))
     }
 
+    /// Without the host and the port of the URL.
+    pub fn route(&self) -> Option<String> {
+        let url = url::Url::parse(self.url.as_ref()?.expose()).ok()?;
+        Some(
+            self.whole()?
+                .replace(self.url_identity.as_ref()?, url.path()),
+        )
+    }
+
     /// Without the server.
     pub fn within(&self) -> String {
         format!("{}\n{}", self.sink, self.within).replace("\npublic.", "\n")

@@ -36,8 +36,8 @@ pub struct TableOutline {
     pub has_row_choice: bool,
     /// Whether `merge_key` is set.
     pub has_merge_key: bool,
-    /// Whether `tables` is set.
-    pub has_several_tables: bool,
+    /// The setting `tables`.
+    pub listed_tables: Vec<String>,
     /// Whether the database can update single rows, as `jetsink audit --fill` does.
     pub supports_fill: bool,
     /// Whether the sink names a table of an SQL database, and so has a catalog.

@@ -88,6 +88,8 @@ pub struct DestinationCheck {
     /// `table orders`, unless a template names them. A pipeline whose durable has settled
     /// messages holds instead.
     pub to_be_created: Vec<String>,
+    /// The names of the SQL tables among them.
+    pub missing_tables: Vec<String>,
     /// What the check has found, without a search of its own, to lose acknowledged data.
     pub hazards: Vec<super::hazard::Hazard>,
     /// Tries messages against the types that the tables have.

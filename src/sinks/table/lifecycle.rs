@@ -101,7 +101,13 @@ pub async fn prepare(
         }
         if let Some(missing) = database.missing() {
             let name = &database.sink().table().table;
-            return Err(unfit_table(name, database.table(), missing.text()));
+            // An empty table that the user creates by hand would hide the loss from the pipeline's hold.
+            let text = if database.can_create() {
+                format!("table {name} is gone; bring it back with its rows, or restart jetsink")
+            } else {
+                missing.text()
+            };
+            return Err(unfit_table(name, database.table(), text));
         }
         database.check_access().await?;
         Ok(is_new)
@@ -155,6 +161,7 @@ async fn compare(
     dialect.review(&name, database.table(), &settings, &mut check);
     if database.can_create() {
         check.to_be_created.push(settings.describe());
+        check.missing_tables.push(settings.table);
         return Ok(check);
     }
     if let Some(missing) = database.missing() {

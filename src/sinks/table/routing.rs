@@ -130,6 +130,7 @@ pub(super) fn join_checks(mut checks: impl Iterator<Item = DestinationCheck>) ->
             joined.past = DestinationHistory::Unknown;
         }
         joined.to_be_created.extend(check.to_be_created);
+        joined.missing_tables.extend(check.missing_tables);
         joined.hazards.extend(check.hazards);
         joined.unfit_table = joined.unfit_table.or(check.unfit_table);
         joined.outage = joined.outage.or(check.outage);

@@ -186,7 +186,7 @@ fn can_set_rows_back(settings: &impl SqlSettings) -> bool {
 
 fn misread_table(settings: &impl SqlSettings, outline: &TableOutline) -> Option<Misreading> {
     let sink = settings.profile().name;
-    let is_plain_name = outline.names_sql_table && !outline.has_several_tables;
+    let is_plain_name = outline.names_sql_table && outline.listed_tables.is_empty();
     (is_plain_name && has_path_in_braces(settings.table().shown_name())).then(|| Misreading {
         seen: format!(
             "sink.{sink}.table has braces around a field, which would be part of the name of one table"
@@ -387,7 +387,7 @@ impl<S: SqlSettings + Clone> Tabular for Sql<S> {
             can_set_rows_back: can_set_rows_back(&self.0),
             has_row_choice: self.table().mapping.ledger.existing_row.is_some(),
             has_merge_key: self.table().has_merge_key(),
-            has_several_tables: !self.table().mapping.tables.is_empty(),
+            listed_tables: self.table().mapping.tables.clone(),
             supports_fill: matches!(self.dialect().replacement, Replacement::Immediate),
             rows: self.table().mapping.rows.clone(),
             supports_rows: self.table().ledger().is_none(),

@@ -75,12 +75,9 @@ fn misspellings(recipe: &str) -> Vec<(Range<usize>, String)> {
             Some(_) => continue,
             None => whole.as_str(),
         };
-        if recipe
-            .split_at(whole.start())
-            .0
-            .ends_with("known_fields = [\"")
-        {
-            // That setting reads no field.
+        let (before, _) = recipe.split_at(whole.start());
+        if before.ends_with("known_fields = [\"") || before.ends_with("mask_lost:") {
+            // Those settings read no field.
             continue;
         }
         if path == "payload" {

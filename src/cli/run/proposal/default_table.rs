@@ -35,7 +35,7 @@ pub(super) fn begin(
     let has_choices = !outline.values.is_empty()
         || !outline.key.is_empty()
         || request.existing_row.choice.is_some();
-    if has_choices || outline.has_several_tables {
+    if has_choices || !outline.listed_tables.is_empty() {
         let text = "the table exists, and has a row of JSON for each message. To give it typed columns, leave out --column, \
             --key and --existing-row, or use jetsink columns --add. For a table with a key, choose another --table";
         return Err(fail(EXIT_CONFIG, text));

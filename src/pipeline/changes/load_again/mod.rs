@@ -27,6 +27,7 @@ use super::harm::{Harm, HarmKind, Refusal};
 use super::mark;
 use super::record::PipelineRecord;
 use super::review::Review;
+use super::update::{note_failure, store_record};
 use crate::create_durable;
 
 /// Why a load does not begin. Except after `Interrupted`, the durable is as it was.
@@ -158,6 +159,8 @@ struct Replacement {
     /// The sequence at its start.
     first: u64,
     destination: DestinationPlan,
+    /// The durable's record with the rules of the load, if those differ.
+    record: Option<PipelineRecord>,
 }
 
 impl Replacement {
@@ -197,6 +200,7 @@ impl Replacement {
             successor,
             first,
             destination,
+            record: review.record_with_own_rules(),
         })
     }
 
@@ -213,6 +217,12 @@ impl Replacement {
             || durable.delivered.consumer_seq != self.durable.delivered.consumer_seq
         {
             return Err(LoadError::InUse(consumer.durable.clone()));
+        }
+        // The move ends the hold of a forgotten daemon, which must not load with its older rules.
+        if let Some(record) = &self.record
+            && let Err(error) = Box::pin(store_record(connection, settings, record, &durable)).await
+        {
+            note_failure(&error);
         }
         let spare = Spare::create(connection, consumer, &self.stream, &self.successor);
         let spare = Box::pin(spare).await?;
@@ -271,6 +281,12 @@ impl Review<'_> {
             Some(_) => Err(LoadError::DeletesSettled(name())),
             None => Err(LoadError::UnreadableStream(name())),
         }
+    }
+
+    fn record_with_own_rules(&self) -> Option<PipelineRecord> {
+        let recorded = self.recorded()?;
+        let updated = recorded.clone().with_rules_of(self.current.clone());
+        (updated != recorded).then_some(updated)
     }
 
     /// Everything for which the backfill would be refused after the move.

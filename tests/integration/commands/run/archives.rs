@@ -7,7 +7,7 @@ use jetsink_harness::shell::{Shell, assert_ended, durable};
 use jetsink_harness::{CommandOutput, ServerKind, sequences};
 use serde_json::{Value, json};
 
-use super::changes::support::{accepting, refused};
+use super::changes::support::{accepting, entry, refused};
 
 const RUN: &str = "jetsink run --stream ORDERS --until-end";
 const UNINDEXED: &str = "but no index";
@@ -211,10 +211,12 @@ async fn a_second_format_at_one_url_is_refused_by_the_check_and_at_its_start() {
     };
     assert_stored_quietly(&run("first", "ndjson").await, 20);
     assert_stored_quietly(&run("again", "ndjson").await, 20);
-    assert_ended(&run("second", "parquet").await, 78, "other_format:");
-    // A pipeline that changes its format continues.
+    assert_ended(&run("second", "parquet").await, 78, "accept=other_format");
+    // Otherwise each format would have only some of the durable's messages.
     shell.publish("orders.eu", 5).await;
-    assert_stored_quietly(&run("first", "parquet").await, 5);
+    let changed = run("first", "parquet").await;
+    let accepted = accepting("first", &entry(&changed.err, "destination_changed"));
+    assert_stored_quietly(&run(&accepted, "parquet").await, 5);
 }
 
 #[tokio::test]

@@ -148,7 +148,7 @@ async fn a_failing_sink_and_a_signal_are_no_success_and_the_same_command_continu
 }
 
 #[tokio::test]
-async fn the_summary_warns_if_the_table_is_new_and_the_durable_is_not() {
+async fn a_backfill_stops_if_the_table_is_new_and_the_durable_is_not() {
     let shell = Shell::new(ServerKind::New).await;
     shell.publish("orders.new", 20).await;
     let line = "jetsink run --stream ORDERS --to sqlite:out.db --table t --until-end";
@@ -158,7 +158,7 @@ async fn the_summary_warns_if_the_table_is_new_and_the_durable_is_not() {
         assert!(!ran.err.contains("table t is new"), "{}", ran.err);
     }
     let again = shell.run(&format!("rm out.db* && {line}")).await;
-    assert_ended(&again, 0, "Warning: table t is new, but durable");
+    assert_ended(&again, 78, "destination_gone:20");
     let remedied = shell.run(&format!("{line} --durable again")).await;
     assert_ended(&remedied, 0, "complete: 20 stored");
 }

@@ -158,7 +158,7 @@ async fn copy_equals_source(database: Database) {
     replica.shell.run(init).await.assert_success();
     if matches!(replica.database, Database::Mysql(_)) {
         let refusal = replica.command(&format!("{run} --until-end")).await;
-        assert_ended(&refusal, 78, "triggers_fire:");
+        assert_ended(&refusal, 78, "triggers_fire");
         replica.sql("DROP TRIGGER count_order").await;
     }
     let run = format!("{variables}\nexec {run}");

@@ -10,6 +10,7 @@ use jetsink_harness::Settings;
 use jetsink_harness::servers::{Clickhouse, Mysql, Postgres};
 use jetsink_message::envelope::{Envelope, SourceNames};
 use jetsink_sinks::SinkTable;
+use jetsink_sinks_contract::DestinationCheck;
 use jetsink_sinks_kit::conformance::message;
 use rusqlite::types::Value;
 use tempfile::TempDir;
@@ -80,11 +81,14 @@ impl Database {
         sink
     }
 
+    pub(crate) async fn check(&self, recipe: &str, stream: &str) -> DestinationCheck {
+        let source = SourceNames::shared(stream, "sink");
+        self.sink(recipe).chosen().check_destination(&source).await
+    }
+
     /// The findings of `check --connect` about the destination.
     pub(crate) async fn findings(&self, recipe: &str, stream: &str) -> Vec<Finding> {
-        let source = SourceNames::shared(stream, "sink");
-        let check = self.sink(recipe).chosen().check_destination(&source).await;
-        check.findings
+        self.check(recipe, stream).await.findings
     }
 
     /// The finding of `check --connect` that has these words.

@@ -1,5 +1,7 @@
 //! `delete_when`, and the SQL for deleted rows.
 
+use jetsink_sinks_contract::hazard::Hazard;
+
 use super::database::{Database, messages, write};
 
 /// Debezium's events without `decode`.
@@ -100,13 +102,11 @@ pub(super) async fn an_earlier_table_of_a_bucket_gets_nulls(database: &Database)
         ["$KV.b.gone|DEL"]
     );
 
-    database
-        .apply(
-            &database
-                .finding(recipe, "KV_b", "ADD COLUMN \"deleted\"")
-                .await,
-        )
-        .await;
+    let hazards = database.check(recipe, "KV_b").await.hazards;
+    let [Hazard::UnmarkedDeletes { repair, .. }] = hazards.as_slice() else {
+        panic!("{hazards:?}");
+    };
+    database.sql(repair.as_deref().unwrap()).await;
     batch[1].stream_sequence = 4;
     write(&*sink, vec![batch[1].clone()], &[]).await;
     assert_eq!(database.sql(&rows("deleted")).await, ["$KV.b.gone|DEL"]);

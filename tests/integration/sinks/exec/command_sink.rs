@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use jetsink_harness::shell::{Shell, assert_ended, durable};
+use jetsink_harness::shell::{Shell, assert_ended};
 use jetsink_harness::{Daemon, Rig, RigPlan, ServerKind, Settings, ensure, eventually, small};
 
 use super::{all_end, runs, settings};
@@ -150,7 +150,6 @@ async fn a_missing_program_is_an_outage_and_a_check_runs_no_command() {
     shell.run(script).await.assert_success();
     let ran = job.ends().await;
     assert_ended(&ran, 0, "2 stored");
-    assert_ended(&ran, 0, &format!("pass --durable {},", durable(&ran)));
 
     let generated =
         "jetsink init --stream ORDERS --to command:./handle.sh && jetsink check --connect";

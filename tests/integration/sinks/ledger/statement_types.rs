@@ -116,9 +116,9 @@ async fn postgres_is_probed_once_for_each_connection_and_the_log_warns_once() {
     let Database::Postgres(server) = &database else {
         unreachable!();
     };
-    // The check at the start has a connection of its own.
+    // The review and the check at the start have a connection each.
     assert!(
-        server.log().matches("integer - xml").count() <= 2,
+        server.log().matches("integer - xml").count() <= 3,
         "{}",
         server.log()
     );

@@ -235,3 +235,37 @@ async fn a_copied_file_with_another_secret_url_is_no_rotation() {
     let copy = format!("{} -c copy.toml", to("b"));
     refused(&shell, &copy, "destination_changed").await;
 }
+
+#[tokio::test]
+async fn an_entry_that_came_with_a_copied_file_admits_no_second_webhook() {
+    let (shell, endpoint) = (shell_with_orders(ServerKind::New).await, Endpoint::start());
+    init(
+        &shell,
+        &format!("--stream ORDERS --to {}/v1", endpoint.url()),
+    )
+    .await;
+    succeeds(&shell, RUN).await;
+    edit(&shell, FILE, "/v1", "/v2");
+    let entry = refused(&shell, RUN, "destination_changed").await;
+    set(&shell, "consumer.accept", &format!("['{entry}']"));
+    goes_on(&shell, RUN).await;
+
+    fs::copy(shell.path(FILE), shell.path("copy.toml")).unwrap();
+    edit(&shell, "copy.toml", "/v2", "/billing");
+    let copy = format!("{RUN} -c copy.toml");
+    let output = refusal(&shell, &copy).await;
+    assert!(output.contains("remove the other file"), "{output}");
+    fs::remove_file(shell.path(FILE)).unwrap();
+    goes_on(&shell, &copy).await;
+}
+
+#[tokio::test]
+async fn a_file_returns_to_the_table_that_a_load_has_left_only_with_another_load() {
+    let shell = pipeline(TO_TABLE).await;
+    set(&shell, "sink.sqlite.table", "'loaded'");
+    goes_on(&shell, "jetsink run --load-again").await;
+    set(&shell, "sink.sqlite.table", "'orders'");
+    refused(&shell, RUN, "destination_changed").await;
+    goes_on(&shell, "jetsink run --load-again").await;
+    assert_eq!(stored(&shell, "a.db"), [1, 2, 3]);
+}

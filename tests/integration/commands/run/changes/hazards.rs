@@ -5,8 +5,9 @@ use std::fs;
 use jetsink_harness::ServerKind;
 use jetsink_harness::servers::{Bucket, Mysql, Postgres};
 use jetsink_harness::shell::{Shell, assert_ended};
+use serde_json::json;
 
-use super::support::{RUN, accepting, entry, printed, refusal, refused, succeeds};
+use super::support::{RUN, accepting, entry, execute, printed, refusal, refused, select, succeeds};
 use crate::guides::table_recipes::database::Database;
 
 const CREATED: &str = "created datetime DEFAULT CURRENT_TIMESTAMP";
@@ -215,4 +216,22 @@ async fn a_changed_type_is_refused_in_a_bucket() {
         bucket.key()
     );
     a_parquet_column_keeps_its_type(&shell, &destination).await;
+}
+
+#[tokio::test]
+async fn a_proposal_that_deletes_rows_needs_no_column_deleted() {
+    let shell = Shell::new(ServerKind::New).await;
+    let bucket =
+        json!({ "name": "KV_flags", "subjects": ["$KV.flags.>"], "max_msgs_per_subject": 1 });
+    shell.client.create_stream(&bucket).await;
+    shell.client.publish("$KV.flags.a", r#"{"n":1}"#).await;
+    execute(
+        &shell,
+        "CREATE TABLE app (kv_key text PRIMARY KEY, n integer)",
+    );
+    let init = "jetsink init --stream KV_flags --to sqlite:a.db --table app --propose-columns --key kv_key";
+    let written = succeeds(&shell, init).await;
+    assert!(!written.err.contains("refused"), "{}", written.err);
+    succeeds(&shell, RUN).await;
+    assert_eq!(select::<i64>(&shell, "a.db", "SELECT n FROM app"), [1]);
 }

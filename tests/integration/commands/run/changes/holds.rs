@@ -1,16 +1,18 @@
 //! What has gone from outside makes a pipeline hold, and a backfill exit.
 
 use std::fs;
+use std::net::TcpListener;
 use std::path::PathBuf;
 use std::process::Command;
 
-use jetsink_harness::shell::Shell;
+use jetsink_harness::shell::{Shell, assert_ended};
 use jetsink_harness::{ServerKind, Tmpfs, sequences};
 use serde_json::json;
 
 use super::support::{
-    RUN, Service, Snapshot, TO_TABLE, accepting, assert_quiet, concurrently, execute, goes_on,
-    init, order, pipeline, refused, select, set, shell_with_orders, stored, succeeds,
+    MASK_RULES, MASKED, RUN, Service, Snapshot, TO_TABLE, accepting, assert_quiet, concurrently,
+    emails, execute, goes_on, init, order, pipeline, refused, select, set, shell_with_orders,
+    stored, succeeds,
 };
 
 const GONE: &str = "destination_gone";
@@ -90,6 +92,22 @@ async fn a_holding_daemon_goes_on_after_the_advised_load() {
 }
 
 #[tokio::test]
+async fn a_holding_daemon_does_not_take_over_a_load_that_has_a_new_mask() {
+    let shell = pipeline(TO_TABLE).await;
+    execute(&shell, "DROP TABLE orders");
+    let (service, _) = held_service(&shell, GONE).await;
+    set(&shell, "transform.rules", MASK_RULES);
+    // This load moves the durable, and then fails to start.
+    let taken = TcpListener::bind("127.0.0.1:0").unwrap();
+    let listen = taken.local_addr().unwrap();
+    let load = format!("jetsink run --load-again --set admin.listen={listen}");
+    assert_ended(&shell.run(&load).await, 78, "cannot listen");
+    service.is_refused("mask_lost").await;
+    succeeds(&shell, RUN).await;
+    assert_eq!(emails(&shell, "a.db"), [MASKED, MASKED]);
+}
+
+#[tokio::test]
 async fn a_table_without_a_key_holds_too_unless_its_destination_rotates() {
     concurrently([ServerKind::Old, ServerKind::New].map(async |kind| {
         let shell = shell_with_orders(kind).await;
@@ -125,6 +143,25 @@ async fn a_destination_that_vanishes_under_a_daemon_holds_until_the_advised_load
         assert_eq!(stored(&shell, "a.db"), [1, 2]);
     }))
     .await;
+}
+
+#[tokio::test]
+async fn one_of_several_tables_holds_if_it_is_gone_but_not_if_it_is_new() {
+    let shell = shell_with_orders(ServerKind::New).await;
+    init(&shell, TO_TABLE).await;
+    set(&shell, "sink.sqlite.table", "'orders_{tokens[1]}'");
+    set(&shell, "sink.sqlite.tables", "['orders_eu']");
+    succeeds(&shell, RUN).await;
+    set(&shell, "sink.sqlite.tables", "['orders_eu', 'orders_us']");
+    order(&shell, "orders.us").await;
+    succeeds(&shell, &format!("jetsink consumer apply --yes && {RUN}")).await;
+
+    execute(&shell, "DROP TABLE orders_us");
+    refused(&shell, RUN, GONE).await;
+    succeeds(&shell, &format!("jetsink run --load-again && {RUN}")).await;
+    let both =
+        "SELECT stream_sequence FROM orders_eu UNION ALL SELECT stream_sequence FROM orders_us";
+    assert_eq!(select::<i64>(&shell, "a.db", both), [1, 2]);
 }
 
 #[tokio::test]

@@ -26,7 +26,8 @@ async fn fill(shell: &Shell, prefix: &str, flags: &str) {
     order(shell, "orders.eu").await;
     order(shell, "orders.eu").await;
     goes_on(shell, &format!("{prefix}{RUN}")).await;
-    succeeds(shell, "jetsink export --stream ORDERS --to archive").await;
+    let archive = format!("{RUN} --stream ORDERS --durable a --to archive");
+    succeeds(shell, &archive).await;
 }
 
 /// An audit can fail before it has anything to repair, so only its failure counts.
@@ -95,13 +96,12 @@ async fn no_writer_passes_a_missing_disk_or_a_durable_that_is_ahead() {
     concurrently(["disk_missing", "durable_ahead"].map(async |hold| {
         let shell = shell_with_orders(ServerKind::New).await;
         let mut disk = Disk::mounted_in(&shell);
-        fill(&shell, "", "--to sqlite:disk/a.db").await;
-        let database = rusqlite::Connection::open(shell.path("disk/a.db")).unwrap();
-        database.execute("DELETE FROM orders", []).unwrap();
-        drop(database);
         if hold == "disk_missing" {
+            fill(&shell, "", "--to disk/orders").await;
             disk.unmount();
         } else {
+            fill(&shell, "", "--to sqlite:a.db").await;
+            execute(&shell, "DELETE FROM orders");
             // A daemon leaves this mark when it finds the durable ahead.
             let mut config = shell.client.consumer_info("ORDERS", "d").await["config"].clone();
             let description = config["description"].as_str().unwrap();

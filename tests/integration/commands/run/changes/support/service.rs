@@ -1,6 +1,6 @@
 //! A daemon in the directory of a shell, with an admin listener.
 
-use jetsink_harness::shell::{Job, Shell};
+use jetsink_harness::shell::{Job, Shell, assert_ended};
 use jetsink_harness::{DEADLINE, ensure, eventually, free_port, request};
 use rustix::process::Signal;
 
@@ -88,6 +88,11 @@ impl Service {
     pub(crate) async fn refuses_reload(&self, name: &str) -> String {
         self.keeps_settings().await;
         entry(&self.log(), name)
+    }
+
+    /// Waits until the daemon exits with 78, and advises an entry of this name.
+    pub(crate) async fn is_refused(self, name: &str) {
+        assert_ended(&self.job.ends().await, 78, name);
     }
 
     /// Returns the log of the daemon, which must exit with 0.
