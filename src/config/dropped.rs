@@ -98,7 +98,9 @@ pub(super) fn rules_of(
         let has_where = section_has(tree, "transform", "where");
         let mut rules = rules(tree, "transform").filter(is_reached);
         let has_keep = rules.any(|rule| rule.get("keep").is_some());
-        has_where.then_some("where").or(has_keep.then_some("keep"))
+        has_where
+            .then_some("where")
+            .or_else(|| has_keep.then_some("keep"))
     };
     let filter = filter_in(replaced).filter(|_| filter_in(values).is_none());
 

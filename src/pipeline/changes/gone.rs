@@ -91,7 +91,8 @@ impl Review<'_> {
         let position = durable.delivered.stream_seq;
         // Without a record, another program can have settled the messages of a foreign durable.
         let recorded = self.recorded().map(|recorded| recorded.target);
-        let recorded = recorded.or(durable.config.is_of_pipeline().then(Default::default))?;
+        let recorded =
+            recorded.or_else(|| durable.config.is_of_pipeline().then(Default::default))?;
         let has_existed = self.settings.sink.abilities().notices_loss
             && self.current.target.continues(&recorded)
             && (recorded.has_published || !self.settings.sink_facts().has_lasting_effects);

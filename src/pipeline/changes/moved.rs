@@ -53,7 +53,7 @@ impl Review<'_> {
             return true;
         };
         let mount = recorded.target.mount.as_deref().map(Path::new);
-        let directory = mount.or(path.parent());
+        let directory = mount.or_else(|| path.parent());
         !self.current.target.leads_elsewhere_than(&recorded.target)
             && directory.is_none_or(|directory| directory.join(".").is_dir())
     }

@@ -103,7 +103,7 @@ impl RecordKeeper {
         let departure = starts_afresh.then_some(Departure::Accepted);
         self.note_review(
             &review,
-            departure.or(begins_load.then_some(Departure::Load)),
+            departure.or_else(|| begins_load.then_some(Departure::Load)),
         );
         let has_other_address = review
             .recorded()

@@ -145,7 +145,8 @@ pub(super) async fn the_printed_sql_works_on_partitions<S: SinkSettings>(
         .iter()
         .find(|finding| finding.seen.contains("no column stream_sequence"));
     sql(sql_of(missing.unwrap_or_else(|| panic!("{found:?}")))).await;
-    sql(&repair(&settings).await).await;
+    let added = repair(&settings).await;
+    sql(&added).await;
     let sink = open(&settings).await;
     let bodies = [r#"{"id":1,"n":0}"#, r#"{"id":2,"n":5}"#];
     assert_refused(&write(&*sink, 1, &bodies).await, &[]);

@@ -102,7 +102,7 @@ async fn a_holding_daemon_does_not_take_over_a_load_that_has_a_new_mask() {
     let listen = taken.local_addr().unwrap();
     let load = format!("jetsink run --load-again --set admin.listen={listen}");
     assert_ended(&shell.run(&load).await, 78, "cannot listen");
-    service.is_refused("mask_lost").await;
+    service.ends_refused("mask_lost").await;
     succeeds(&shell, RUN).await;
     assert_eq!(emails(&shell, "a.db"), [MASKED, MASKED]);
 }

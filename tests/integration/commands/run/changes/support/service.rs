@@ -91,7 +91,7 @@ impl Service {
     }
 
     /// Waits until the daemon exits with 78, and advises an entry of this name.
-    pub(crate) async fn is_refused(self, name: &str) {
+    pub(crate) async fn ends_refused(self, name: &str) {
         assert_ended(&self.job.ends().await, 78, name);
     }
 
