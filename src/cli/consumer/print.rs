@@ -7,7 +7,6 @@ use jetsink_jetstream::api::{ConsumerInfo, RECORD_KEY};
 use jetsink_nats::{
     Applied, ConsumerPlan, ConsumerSettings, Outcome, Verdict, in_words, named_fields,
 };
-use jetsink_pipeline::changes::PipelineRecord;
 use serde_json::{Map, Value, json};
 
 use super::pipeline::{Removal, describe_record};
@@ -82,7 +81,10 @@ impl Printer {
         if let Some(object) = info.as_object_mut() {
             object.insert("stream".into(), json!(settings.stream));
             object.insert("durable".into(), json!(settings.durable));
-            object.insert("record".into(), json!(PipelineRecord::read(durable)));
+            // As stored, so that the fields of other releases show too.
+            let stored = durable.config.metadata.get(RECORD_KEY);
+            let record = stored.and_then(|text| serde_json::from_str(text).ok());
+            object.insert("record".into(), record.unwrap_or_default());
             // The server leaves the field out unless it is true.
             object.entry("paused").or_insert(Value::Bool(false));
         }

@@ -1,6 +1,7 @@
 //! The part of a record that identifies the destination, and whether two records have the same.
 
 use std::collections::BTreeSet;
+use std::fs::canonicalize;
 
 use jetsink_base::mount::mount_point_of;
 use jetsink_base::text::short_digest;
@@ -41,6 +42,9 @@ pub struct DestinationRecord {
     /// A digest of the address without its server or path.
     #[serde(skip_serializing_if = "Option::is_none")]
     within: Option<String>,
+    /// A digest of a command in which each word that names a file is resolved.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    command: Option<String>,
     /// A digest of a command's variables, which can choose its destination.
     #[serde(skip_serializing_if = "Option::is_none")]
     environment: Option<String>,
@@ -82,6 +86,7 @@ impl DestinationRecord {
             host: digest(address.host_name()),
             path: digest(facts.resolved_path()),
             within: digest(Some(address.within())),
+            command: kind.command().map(|command| command_digest(&command.words)),
             environment: digest(kind.command().map(|command| command.variables.clone())),
             ledger: digest(facts.address_of_ledger()),
             ledgers: digest(facts.address_of_ledgers()),
@@ -123,6 +128,7 @@ impl DestinationRecord {
         } else if self.address == recorded.address {
             self.directory.clone_from(&recorded.directory);
             self.mount.clone_from(&recorded.mount);
+            self.command.clone_from(&recorded.command);
             self.tables.clone_from(&recorded.tables);
         }
     }
@@ -176,7 +182,9 @@ impl DestinationRecord {
             (Some(place), Some(other)) => place == other,
             _ => agree(&self.address, &other.address),
         };
-        (has_same_address && !self.has_other_cluster(other)) || agree(&self.ledgers, &other.ledgers)
+        (has_same_address && !self.has_other_cluster(other))
+            || agree(&self.ledgers, &other.ledgers)
+            || agree(&self.command, &other.command)
     }
 
     /// Whether 0.10.0 has written this record. Later releases give each address a `place`.
@@ -220,6 +228,14 @@ impl DestinationRecord {
 
 fn digest(text: Option<String>) -> Option<String> {
     Some(short_digest(&text?, DIGEST_BYTES))
+}
+
+fn command_digest(words: &[String]) -> String {
+    let resolve = |word: &String| {
+        canonicalize(word).map_or_else(|_| word.clone(), |path| path.display().to_string())
+    };
+    let resolved = Vec::from_iter(words.iter().map(resolve));
+    short_digest(&resolved.join("\n"), PLACE_DIGEST_BYTES)
 }
 
 fn table_digest(name: &str) -> String {

@@ -179,6 +179,8 @@ impl DestinationKind {
 
 /// What can choose the destination of a command, besides its arguments.
 pub struct CommandFacts {
+    /// The program and its arguments, which must never be shown.
+    pub words: Vec<String>,
     /// Its variables with their values, which must never be shown.
     pub variables: String,
     /// The names of the variables that it gets from jetsink's environment.

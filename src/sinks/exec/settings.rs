@@ -177,6 +177,7 @@ impl SinkSettings for ExecSettings {
                 DestinationName::of_command(&self.program_name(), &self.command),
             )),
             kind: DestinationKind::Command(CommandFacts {
+                words: self.command.clone(),
                 variables: self.variables(),
                 passed_variables: self.pass_environment.clone(),
                 directory: self.directory_of_arguments(),

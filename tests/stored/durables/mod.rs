@@ -15,11 +15,12 @@ use crate::release::Release;
 use crate::stored::ALL;
 
 /// These fields of a record depend on the directory in which the pipeline runs.
-const LOCATION_FIELDS: [&str; 9] = [
+const LOCATION_FIELDS: [&str; 10] = [
     "address",
     "destination",
     "directory",
     "file",
+    "filled",
     "keyed",
     "mount",
     "path",

@@ -56,6 +56,18 @@ async fn another_variable_on_a_derived_durable_is_refused() {
 }
 
 #[tokio::test]
+async fn a_script_can_be_named_by_another_path_but_not_replaced() {
+    let shell = shell_with_orders(ServerKind::New).await;
+    let absolute = format!("{} --durable d", appending(&shell));
+    let with_script = |name| format!("{RUN} --stream ORDERS --durable d --to 'command:sh {name}'");
+    succeeds(&shell, &with_script("append.sh")).await;
+    goes_on(&shell, &absolute).await;
+    assert_eq!(ids(&shell, "default.json"), [1, 2]);
+    succeeds(&shell, "cp append.sh other.sh").await;
+    refused(&shell, &with_script("other.sh"), "destination_changed").await;
+}
+
+#[tokio::test]
 async fn another_working_directory_is_refused_only_with_a_relative_file() {
     let shell = shell_with_orders(ServerKind::New).await;
     let relative = format!("{RUN} --stream ORDERS --durable relative --to 'command:tee -a a.json'");
