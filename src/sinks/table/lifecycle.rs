@@ -103,7 +103,7 @@ pub async fn prepare(
             let name = &database.sink().table().table;
             // An empty table that the user creates by hand would hide the loss from the pipeline's hold.
             let text = if database.can_create() {
-                format!("table {name} is gone; bring it back with its rows, or restart jetsink")
+                format!("table {name} does not exist any more; bring it back with its rows, or restart jetsink")
             } else {
                 missing.text()
             };
