@@ -117,6 +117,8 @@ closed_set! {
         ExpressionFailed = "expression_failed",
         /// A path of the transform leads through a value of another type than it needs.
         PathMismatch = "path_mismatch",
+        /// The `payload` of a transform has moved a hidden value to a path that its rule does not hide.
+        MaskBypassed = "mask_bypassed",
         /// The body could not be encrypted: the random generator or the cipher has failed.
         EncryptionFailed = "encryption_failed",
         /// A policy rule, a transform or `payload_mode = "json_only"` asks for JSON and the payload is not strict JSON.

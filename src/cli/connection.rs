@@ -135,16 +135,20 @@ impl ConnectionFlags {
         flags
     }
 
-    /// Adds the certificates in the variables of the `nats` command, which belong to `NATS_URL` too.
+    /// Adds the certificates in the variables of the `nats` command. `NATS_CA` only demands TLS, so it
+    /// applies to each URL. The client's certificate is a credential, and belongs to `NATS_URL`.
     pub(super) fn add_certificate_variables(&mut self) {
-        if !matches!(self.servers(), Some(Choice::Urls("NATS_URL", _))) {
+        let Some(Choice::Urls(origin, _)) = self.servers() else {
             return;
-        }
+        };
         let file = |flag: &Option<PathBuf>, name| {
             flag.clone()
                 .or_else(|| variable::read(name).map(PathBuf::from))
         };
         self.tls_ca = file(&self.tls_ca, "NATS_CA");
+        if origin != "NATS_URL" {
+            return;
+        }
         // The `nats` command also ignores half of a pair.
         if let Some((certificate, key)) =
             file(&self.tls_cert, "NATS_CERT").zip(file(&self.tls_key, "NATS_KEY"))

@@ -20,6 +20,7 @@ use super::{nearest, quotes};
 const PREFIX: &str = "JETSINK_";
 /// The variable in which the `nats` command finds its server.
 const NATS_URL: &str = "NATS_URL";
+const NATS_CA: &str = "NATS_CA";
 const INSTANCE: &str = "JETSINK_INSTANCE";
 
 /// The environment variables and the host name of the process.
@@ -140,23 +141,30 @@ impl Environment {
         for assignment in self.assignments(table, findings) {
             assign_or_refuse(assignment, written, table, findings);
         }
-        if let Some(servers) = self.fallback_servers(written) {
-            assign_or_refuse(servers, written, table, findings);
+        for assignment in self.fallback_server(written) {
+            assign_or_refuse(assignment, written, table, findings);
         }
     }
 
-    /// The servers of `NATS_URL`, if the configuration names neither servers nor a context.
-    fn fallback_servers(&self, written: &Written) -> Option<Assignment> {
+    /// The servers of `NATS_URL` with the certificate of `NATS_CA`, if the configuration names neither
+    /// servers nor a context.
+    fn fallback_server(&self, written: &Written) -> Vec<Assignment> {
         let is_written = |key: &str| written.places.contains_key(key);
-        if is_written("nats.servers") || is_written("nats.context") {
-            return None;
-        }
-        let urls = self.variables.get(&OsString::from(NATS_URL))?.to_str()?;
-        Some(Assignment {
-            place: Place::Environment(NATS_URL.into()),
-            path: "nats.servers".into(),
-            text: Secret::new(without_final_line_break(urls).to_owned()),
-        })
+        let assignment = |variable: &str, path: &str| {
+            let text = self.variables.get(&OsString::from(variable))?.to_str()?;
+            (!is_written(path)).then(|| Assignment {
+                place: Place::Environment(variable.into()),
+                path: path.into(),
+                text: Secret::new(without_final_line_break(text).to_owned()),
+            })
+        };
+        let servers = assignment(NATS_URL, "nats.servers");
+        let Some(servers) = servers.filter(|_| !is_written("nats.context")) else {
+            return Vec::new();
+        };
+        let certificate = assignment(NATS_CA, "nats.tls.ca_file");
+        let certificate = certificate.filter(|file| !file.text.expose().is_empty());
+        [servers].into_iter().chain(certificate).collect()
     }
 }
 

@@ -92,6 +92,7 @@ pub(super) fn validate(
     if let Some(letters) = &mut dead_letter {
         letters.last_write_wins = facts.late_write != LateWrite::Harmless;
     }
+    transform.accept_bypasses(&sections.consumer.accept);
     if transform.makes_deletes() {
         transform.key_of_deletes = facts.deletes.addressed_by.clone();
     }

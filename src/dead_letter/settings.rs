@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use jetsink_base::secret::names_credential;
+use jetsink_base::secret::{ACCESS_HEADERS, names_credential};
 use jetsink_base::value::Checks;
 use jetsink_message::envelope::Headers;
 use schemars::JsonSchema;
@@ -55,7 +55,7 @@ impl Default for RecordSettings {
             format: Format::default(),
             include_error: true,
             include_headers: true,
-            redact_headers: Redaction::new(CREDENTIAL_HEADERS),
+            redact_headers: Redaction::new(ACCESS_HEADERS),
             keep_headers: Vec::new(),
             signature_header: Some(SIGNATURE_HEADER.to_owned()),
             include_payload: true,
@@ -67,14 +67,6 @@ impl Default for RecordSettings {
 /// Bytes of all names together, as a dead letter lists them.
 const MAX_REDACTED_BYTES: usize = 4096;
 
-/// The usual headers that give access.
-const CREDENTIAL_HEADERS: [&str; 5] = [
-    "Authorization",
-    "Proxy-Authorization",
-    "Cookie",
-    "Set-Cookie",
-    "X-Api-Key",
-];
 const SIGNATURE_HEADER: &str = "Nats-Sinks-Authenticity-Signature";
 
 impl RecordSettings {
@@ -96,7 +88,7 @@ impl RecordSettings {
     pub fn resolve_redaction(&mut self, hidden: &[&str], signature_header: &str) {
         let kept = Redaction::new(&self.keep_headers);
         let listed = self.redact_headers.names.iter().map(String::as_str);
-        let names = CREDENTIAL_HEADERS.into_iter().chain(listed);
+        let names = ACCESS_HEADERS.into_iter().chain(listed);
         let mut redacted = Redaction { names: Vec::new() };
         for name in names.chain(hidden.iter().copied()) {
             if !kept.covers(name) && !redacted.covers(name) {
@@ -168,7 +160,7 @@ impl Redaction {
     /// The usual headers that give access, and the header of signatures.
     #[must_use]
     pub(crate) fn usual(signature_header: &str) -> Self {
-        Self::new(CREDENTIAL_HEADERS.into_iter().chain([signature_header]))
+        Self::new(ACCESS_HEADERS.into_iter().chain([signature_header]))
     }
 
     /// The names of the headers whose values are redacted.

@@ -8,11 +8,12 @@ use super::message_id::push_escaped;
 use super::settings::SubjectToken;
 
 /// The reasons that only a transform or encryption gives.
-const TRANSFORM_REASONS: [ReasonCode; 4] = [
+const TRANSFORM_REASONS: [ReasonCode; 5] = [
     ReasonCode::EncryptionFailed,
     ReasonCode::DecodeFailed,
     ReasonCode::ExpressionFailed,
     ReasonCode::PathMismatch,
+    ReasonCode::MaskBypassed,
 ];
 
 /// The subjects of the dead letters of one durable.

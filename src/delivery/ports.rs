@@ -173,6 +173,11 @@ pub trait ConsumerWatch: Send + Sync {
     /// Asks the server whether the stream still has each of these messages, with a deadline. The
     /// result has the order of `messages`.
     fn presence(&self, messages: Vec<Identity>) -> BoxFuture<'_, Vec<Presence>>;
+
+    /// Returns those of the redriven `copies` that the durable skips, because it gets an equal original.
+    fn repeats(&self, _copies: Vec<Envelope>) -> BoxFuture<'_, Vec<Identity>> {
+        Box::pin(std::future::ready(Vec::new()))
+    }
 }
 
 /// The checks before the sink: pure and synchronous, no I/O, no clock.

@@ -1,13 +1,14 @@
 //! A delivery as it arrived.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use jetsink_message::envelope::{Envelope, Identity, Incarnation};
+use jetsink_message::envelope::{Envelope, Identity, Incarnation, Origin};
 use jetsink_message::record::Record;
 
 use super::admitted::{Admitted, Committed};
-use super::ports::{Effect, Gate, Sink, Verdict};
+use super::ports::{ConsumerWatch, Effect, Gate, Sink, Verdict};
 use super::rejected::{Rejected, Rejection};
 use super::settlement::{Handle, Lease, Settlement, SettlementKind};
 use super::skipped::Skipped;
@@ -24,6 +25,8 @@ pub struct Received {
     verdict: Option<Box<Rejection>>,
     /// How many of its deliveries came before a clean stop.
     excused_deliveries: u64,
+    /// It is a redriven copy, and the durable gets its original too.
+    is_repeat: bool,
 }
 
 impl Received {
@@ -40,6 +43,7 @@ impl Received {
             },
             verdict: None,
             excused_deliveries: 0,
+            is_repeat: false,
         }
     }
 
@@ -62,6 +66,12 @@ impl Received {
     #[must_use]
     pub const fn envelope(&self) -> &Envelope {
         self.record.envelope()
+    }
+
+    /// The message with its parsed payload, which the checks use too.
+    #[must_use]
+    pub const fn record(&self) -> &Record {
+        &self.record
     }
 
     /// The identity of the message.
@@ -103,10 +113,35 @@ impl Received {
         }
     }
 
+    /// Asks which of the `deliveries` only repeat an original, so that [`screen`](Self::screen) skips them.
+    pub async fn find_repeats(
+        deliveries: impl Iterator<Item = &mut Self> + Send,
+        watch: &dyn ConsumerWatch,
+    ) {
+        let is_copy = |delivery: &&mut Self| {
+            let Envelope {
+                headers, source, ..
+            } = delivery.envelope();
+            delivery.verdict.is_none() && Origin::of_redriven(headers, &source.stream).is_some()
+        };
+        let copies = Vec::from_iter(deliveries.filter(is_copy));
+        if copies.is_empty() {
+            return;
+        }
+        let envelopes = copies.iter().map(|copy| copy.envelope().clone());
+        let repeats = BTreeSet::from_iter(watch.repeats(envelopes.collect()).await);
+        for copy in copies {
+            copy.is_repeat = repeats.contains(&copy.identity());
+        }
+    }
+
     /// Runs the checks and the transform.
     pub fn screen(mut self, gate: &dyn Gate) -> Screened {
         if let Some(verdict) = self.verdict.take() {
             return Screened::Rejected(Box::new(self.reject_unread(*verdict)));
+        }
+        if self.is_repeat {
+            return Screened::Skipped(Skipped::new(self.handle));
         }
         let judgement = gate.check_record(&self.record);
         self.record.set_metadata(judgement.metadata);

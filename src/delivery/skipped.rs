@@ -5,7 +5,8 @@ use jetsink_message::envelope::Identity;
 use super::received::Received;
 use super::settlement::{Handle, Settlement, SettlementKind};
 
-/// A delivery that passed the checks, and for which the `keep` of a transform is false.
+/// A delivery that passed the checks, and for which the `keep` of a transform is false. Or a
+/// redriven copy whose original the durable gets too.
 #[derive(Debug)]
 #[must_use = "a delivery that is dropped comes back after the ack wait"]
 pub struct Skipped {
@@ -13,7 +14,7 @@ pub struct Skipped {
 }
 
 impl Skipped {
-    /// Only [`Received::screen`] calls this, right after the gate has decided.
+    /// Only [`Received::screen`] calls this, for what the gate or the stream has shown.
     pub(super) const fn new(handle: Handle) -> Self {
         Self { handle }
     }

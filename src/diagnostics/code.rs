@@ -566,9 +566,9 @@ codes! {
     /// rule of a shared file that can be [meant for other
     /// pipelines](docs/guides/transform.md#mistakes-in-the-configuration).
     RuleUnreachable = "rule_unreachable", "warning or info";
-    /// A rule hides values with `hash`, `mask` or `remove`, but the pipeline can also receive
-    /// subjects that match no transform rule. [Add a last
-    /// rule](docs/reference/refusals.md#subjects-without-a-rule) without `subject`.
+    /// A rule hides values, but the pipeline can also receive messages that match no transform rule.
+    /// [Add a last rule](docs/reference/refusals.md#subjects-without-a-rule) without `subject` and
+    /// `when`. Or a step [takes a value past its mask](docs/guides/transform.md#masks-and-other-steps).
     SubjectUnmasked = "subject_unmasked", "refusal";
     /// A rule encrypts payloads, but the pipeline can also receive subjects that match no encryption
     /// rule. [Add a last rule](docs/reference/refusals.md#subjects-without-a-rule) without `subject`.

@@ -1,9 +1,11 @@
 //! Which subjects the rules of a section cover, if some of those rules hide or encrypt.
 
 use jetsink_base::subject::SubjectPattern;
+use jetsink_message::record::Record;
 
-use super::GateSettings;
+use super::transform::RuleScope;
 use super::watch::{ReachableSubjects, RuleContext};
+use super::{Gate, GateSettings};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Section {
@@ -15,8 +17,10 @@ pub enum Section {
 #[derive(Clone, Debug)]
 pub struct RuleCoverage {
     pub section: Section,
-    /// The subject of each rule.
+    /// The subject of each rule without `when`.
     subjects: Vec<SubjectPattern>,
+    /// The subject of each rule with `when`, which a message can fail.
+    conditional: Vec<SubjectPattern>,
     /// The subjects of the rules that hide or encrypt.
     protected: Vec<SubjectPattern>,
     is_inherited: bool,
@@ -28,16 +32,22 @@ impl RuleCoverage {
         let encrypted = encryption.subjects_and_exemptions();
         let encrypted =
             encrypted.filter_map(|(subject, is_exempt)| (!is_exempt).then_some(subject));
+        let subjects_of = |is_chosen: fn(&RuleScope<'_>) -> bool| {
+            let rules = transform.rule_scopes().filter(is_chosen);
+            rules.map(|rule| rule.subject.clone()).collect()
+        };
         let mut sections = vec![
             Self {
                 section: Section::Transform,
-                subjects: transform.subjects().cloned().collect(),
-                protected: transform.redacted_subjects().cloned().collect(),
+                subjects: subjects_of(|rule| !rule.has_condition),
+                conditional: subjects_of(|rule| rule.has_condition),
+                protected: subjects_of(|rule| rule.hides),
                 is_inherited: context.is_inherited("transform"),
             },
             Self {
                 section: Section::Encryption,
                 subjects: encryption.subjects().cloned().collect(),
+                conditional: Vec::new(),
                 protected: encrypted.cloned().collect(),
                 is_inherited: context.is_inherited("encryption"),
             },
@@ -57,8 +67,16 @@ impl RuleCoverage {
         !self.is_inherited || reach.patterns().iter().any(is_protected)
     }
 
-    pub fn covers(&self, subject: &str) -> bool {
-        self.subjects.iter().any(|rule| rule.matches(subject))
+    /// Whether a rule takes this message. The `gate` has the rules of this section.
+    pub fn covers(&self, record: &Record, gate: &Gate) -> bool {
+        let matches = |rule: &SubjectPattern| rule.matches(&record.subject);
+        self.subjects.iter().any(matches)
+            || (self.conditional.iter().any(matches) && gate.meets_a_condition(record))
+    }
+
+    /// Whether some of these subjects have a rule with `when`.
+    pub fn has_condition_on(&self, subjects: &SubjectPattern) -> bool {
+        self.conditional.iter().any(|rule| rule.overlaps(subjects))
     }
 
     /// The reachable patterns that have a subject without a rule.
@@ -101,6 +119,7 @@ mod tests {
             let coverage = RuleCoverage {
                 section: Section::Transform,
                 subjects: rules.iter().map(parse).collect(),
+                conditional: Vec::new(),
                 protected: Vec::new(),
                 is_inherited: false,
             };

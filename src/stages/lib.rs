@@ -24,6 +24,7 @@ pub mod watch;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use jetsink_base::reason::ReasonCode;
 use jetsink_delivery::{self as delivery, Effect, Judgement, Rejection, Verdict};
 use jetsink_message::envelope::{Envelope, SharedMetadata};
 use jetsink_message::record::{Content, JsonBody, Record};
@@ -139,6 +140,34 @@ impl Gate {
 
     pub fn reach(&self) -> ReachableSubjects {
         self.reach.lock().clone()
+    }
+
+    /// Whether a transform rule takes the message, which can depend on its `when`.
+    fn meets_a_condition(&self, record: &Record) -> bool {
+        let stages = self.stages();
+        let metadata = stages.metadata.read(record).metadata;
+        stages.transform.has_rule_for(record, &metadata)
+    }
+
+    /// Whether a message can be rejected as `mask_bypassed`.
+    pub fn can_bypass_masks(&self) -> bool {
+        self.stages().transform.can_bypass_masks()
+    }
+
+    /// The rejection `mask_bypassed`, if the message would get it. A pipeline asks first and then
+    /// holds, because the fault is in its rules, and not in the message.
+    pub fn mask_bypass(&self, record: &Record) -> Option<Rejection> {
+        let stages = self.stages();
+        if !stages.transform.may_bypass_masks(record) {
+            return None;
+        }
+        let judgement = stages.check(record, &record.json_body(), |permitted, metadata| {
+            stages.transform.rehearse(permitted, record, metadata)
+        });
+        let Verdict::Rejected(rejection) = judgement.verdict else {
+            return None;
+        };
+        (rejection.reason == ReasonCode::MaskBypassed).then_some(rejection)
     }
 
     /// Returns the match counts of each rule and field path. A reload resets the counts of the

@@ -118,7 +118,7 @@ impl Protection {
             let after = successor.rules_for(&subjects, &fallback);
             // The paths of a rule that selects refer to its new payload already.
             let was_reshaped = before.iter().any(|rule| rule.selects);
-            for value in before.iter().flat_map(|rule| rule.hidden()) {
+            for value in before.iter().flat_map(|rule| rule.recorded()) {
                 // Which of several conditional rules applies is not known. So a value is exposed if
                 // all rules hid it and one no longer does, or if no rule hides it any more.
                 let hides = |rule: &&HidingRule| {
@@ -133,6 +133,11 @@ impl Protection {
         exposed
     }
 
+    /// The hidden values of the reachable subjects.
+    pub fn hidden_values(&self, reach: &ReachableSubjects) -> ProtectedValues {
+        self.hidden_in(self.regions(self, reach))
+    }
+
     /// The hidden values of the payloads that are not encrypted. `needs_encryption_rule`: a message
     /// without such a rule does not get into the pipeline.
     pub fn hidden_in_plain_payloads(
@@ -140,16 +145,22 @@ impl Protection {
         reach: &ReachableSubjects,
         needs_encryption_rule: bool,
     ) -> ProtectedValues {
+        let mut regions = self.regions(self, reach);
+        regions.retain(|subjects| {
+            first_rule(&self.encrypted, subjects).map_or(!needs_encryption_rule, |rule| rule.exempt)
+        });
+        let mut values = self.hidden_in(regions);
+        values.hidden.retain(|value, _| value.is_in_payload());
+        values
+    }
+
+    fn hidden_in(&self, regions: BTreeSet<SubjectPattern>) -> ProtectedValues {
         let mut values = ProtectedValues::default();
         let fallback = HidingRule::hiding_nothing();
-        for subjects in self.regions(self, reach) {
-            let encryption = first_rule(&self.encrypted, &subjects);
-            if encryption.map_or(needs_encryption_rule, |rule| !rule.exempt) {
-                continue;
-            }
+        for subjects in regions {
             let rules = self.rules_for(&subjects, &fallback);
-            for value in rules.into_iter().flat_map(HidingRule::hidden_in_payload) {
-                add_pattern(values.hidden.entry(value).or_default(), &subjects);
+            for value in rules.into_iter().flat_map(|rule| &rule.hidden) {
+                add_pattern(values.hidden.entry(value.clone()).or_default(), &subjects);
             }
         }
         values

@@ -4,6 +4,15 @@
 /// secret too.
 const MIN_SECRET_BYTES: usize = 40;
 
+/// The usual headers that give access. No dead letter and no archive has them by default.
+pub const ACCESS_HEADERS: [&str; 5] = [
+    "Authorization",
+    "Proxy-Authorization",
+    "Cookie",
+    "Set-Cookie",
+    "X-Api-Key",
+];
+
 /// A header or parameter whose name contains one of these words counts as a credential.
 const CREDENTIALS: [&str; 8] = [
     "authorization",

@@ -15,8 +15,7 @@ mod kind;
 pub mod server_url;
 mod written;
 
-pub use kind::kind_of;
-pub use kind::names_credential;
+pub use kind::{ACCESS_HEADERS, kind_of, names_credential};
 pub use written::{without_credentials, written_credentials};
 
 /// Shown instead of a secret.

@@ -40,6 +40,9 @@ impl Verdict {
         };
         let then = if rows.as_ref().is_some_and(|found| found.rows.is_empty()) {
             "it is acknowledged without a row, since it has no items".to_owned()
+        } else if input.parts.iter().any(|part| part.name == "url") {
+            // The log's name of the destination hides more of the URL than the preview needs to.
+            format!("the {} sink sends this request", settings.sink.name())
         } else {
             consequence(settings, finding.result)
         };

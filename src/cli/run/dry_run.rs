@@ -8,7 +8,7 @@ use std::process::ExitCode;
 
 use jetsink_base::text::{counted, on_one_line, shell_word};
 use jetsink_config::{self as config, Environment, Settings};
-use jetsink_diagnostics::{Finding, Level};
+use jetsink_diagnostics::{Code, Finding, Level};
 use jetsink_message::envelope::SourceNames;
 use jetsink_operations::audit::find_lost_commits;
 use jetsink_operations::preview::newest::{self, NewestMatch, SEARCH_TIMEOUT};
@@ -58,14 +58,26 @@ pub(super) fn run(arguments: &Arguments, until: Option<Until>) -> Done {
     settings.require_sink(JOB).map_err(refuse)?;
     let settings = arguments.partition.narrow(settings);
     let settings = settings.map_err(|error| error.report())?;
-    let shown = show(&settings, until);
-    let reviewed = if is_reviewed {
-        review(&settings)
-    } else {
-        Ok(())
-    };
+    let result = show_and_review(&settings, until, is_reviewed);
     output::to_stderr(CLOSING);
-    reviewed.and(shown)
+    result
+}
+
+/// Shows no message under rules that would let a hidden value pass.
+fn show_and_review(settings: &Settings, until: Option<Until>, is_reviewed: bool) -> Done {
+    let findings = if is_reviewed {
+        review(settings)?
+    } else {
+        let refusal = changes::check_rules(settings).err();
+        refusal.map_or_else(Vec::new, |refusal| refusal.findings())
+    };
+    let has_gap = (findings.iter()).any(|finding| finding.code == Code::SubjectUnmasked);
+    let shown = if has_gap || changes::check_rules(settings).is_err() {
+        Err(ExitCode::from(EXIT_CONFIG))
+    } else {
+        show(settings, until)
+    };
+    print_findings(findings).and(shown)
 }
 
 fn run_directory(arguments: &Arguments, flags: &PipelineFlags, until: Option<Until>) -> Done {
@@ -87,9 +99,8 @@ fn run_directory(arguments: &Arguments, flags: &PipelineFlags, until: Option<Unt
         let settings = &file.loaded.settings;
         if !settings.consumer.watches() {
             output::to_stdout(&format!("pipeline        {}\n", on_one_line(name)));
-            let shown = show(settings, until);
-            let reviewed = review(settings);
-            result = result.and(reviewed).and(shown);
+            let ended = show_and_review(settings, until, true);
+            result = result.and(ended);
             output::to_stdout("\n");
         }
     }
@@ -196,11 +207,11 @@ fn show(settings: &Settings, until: Option<Until>) -> Done {
     }
 }
 
-/// Prints what a run would warn of, and fails if it would be refused.
-fn review(settings: &Settings) -> Result<(), ExitCode> {
+/// What a run would warn of, or be refused for.
+fn review(settings: &Settings) -> Result<Vec<Finding>, ExitCode> {
     let pipelines = settings.pipelines();
     let settings = pipelines.first().unwrap_or(settings);
-    let findings = with_connection(settings, "dry run", async |connection| {
+    with_connection(settings, "dry run", async |connection| {
         let mut findings = review_rules(settings, &reach(settings, None, None));
         let mut destination = None;
         // The checks of other sinks send a request, or write a test object.
@@ -218,7 +229,11 @@ fn review(settings: &Settings) -> Result<(), ExitCode> {
         let refusals = changes::findings(connection, settings, destination, find_lost_commits);
         findings.extend(Box::pin(refusals).await);
         findings
-    })?;
+    })
+}
+
+/// Fails if one of them is a refusal.
+fn print_findings(findings: Vec<Finding>) -> Result<(), ExitCode> {
     let mut result = Ok(());
     for finding in findings {
         match finding.level {

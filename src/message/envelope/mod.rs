@@ -3,6 +3,7 @@
 //! The source builds the envelope. Nobody can settle a message with an envelope.
 
 pub mod builder;
+mod content_digest;
 mod header_block;
 mod headers;
 mod identity;
@@ -18,6 +19,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use jetsink_base::clock::Timestamp;
 
+pub use content_digest::{ContentDigest, ORIGINAL_PREFIX, is_changed_copy};
 pub use header_block::HeaderBlockError;
 pub use headers::Headers;
 pub use headers::is_command;

@@ -2,7 +2,9 @@
 
 use jetsink_base::clock::Timestamp;
 
-use super::{COPY_ID, Headers, Identity, REDRIVE_COUNT_HEADER, REDRIVE_ID};
+use super::{
+    COPY_ID, Headers, Identity, REDRIVE_COUNT_HEADER, REDRIVE_ID, RequestKey, is_id_of_jetsink,
+};
 
 /// The headers with the stream, sequence and time of the original.
 pub const ORIGIN_HEADERS: [&str; 3] = [
@@ -54,6 +56,9 @@ impl Identity {
 
 impl<'a> Origin<'a> {
     /// Reads the headers of a message. A copy that the NATS sink has made names its original in its message id.
+    ///
+    /// A service can pass the headers on to another message. So they count only with an id that jetsink
+    /// has made, or that the request key confirms.
     #[must_use]
     pub fn of(headers: &'a Headers) -> Option<Self> {
         let text = |name| {
@@ -62,9 +67,13 @@ impl<'a> Origin<'a> {
                 .and_then(|value| std::str::from_utf8(value).ok())
         };
         let [stream, sequence, stored_at] = ORIGIN_HEADERS;
+        let id = text("Nats-Msg-Id")?;
         let Some(stream) = text(stream) else {
-            return Self::of_copy(text("Nats-Msg-Id")?);
+            return Self::of_copy(id);
         };
+        if !is_id_of_jetsink(id.as_bytes()) && RequestKey::read(headers, stream).is_none() {
+            return None;
+        }
         Some(Self {
             stream,
             sequence: text(sequence)?.parse().ok()?,
@@ -77,7 +86,7 @@ impl<'a> Origin<'a> {
     #[must_use]
     pub fn of_redriven(headers: &'a Headers, stream: &str) -> Option<Self> {
         let id = headers.get("Nats-Msg-Id")?;
-        // With `--keep-message-id`, only the count marks a copy.
+        // With `--keep-message-id`, the count marks a copy.
         let has_kept_id =
             || headers.get(REDRIVE_COUNT_HEADER).is_some() && !id.starts_with(COPY_ID.as_bytes());
         if !id.starts_with(REDRIVE_ID.as_bytes()) && !has_kept_id() {

@@ -21,6 +21,7 @@ pub(super) struct Program {
     pub(super) tree: Node,
     pub(super) variables: Vec<Variable>,
     pub(super) is_heavy: bool,
+    pub(super) obscures: bool,
     pub(super) outline: Outline,
 }
 

@@ -158,8 +158,25 @@ pub enum Step {
 impl FieldPath {
     /// Whether the value depends on this header, in any letter case.
     pub fn reads_header(&self, name: &str) -> bool {
+        self.names_header(name) || self.reads_all_headers()
+    }
+
+    /// Whether this is the path of that header, in any letter case.
+    pub fn names_header(&self, name: &str) -> bool {
         matches!(&self.target, Target::Header(own) if own.eq_ignore_ascii_case(name))
-            || matches!(self.target, Target::Headers)
+    }
+
+    /// Whether no publisher can choose the value.
+    pub(crate) const fn is_set_by_server(&self) -> bool {
+        matches!(
+            self.target,
+            Target::Stream | Target::StreamSequence | Target::Timestamp
+        )
+    }
+
+    /// Whether this is the map of all headers.
+    pub const fn reads_all_headers(&self) -> bool {
+        matches!(self.target, Target::Headers)
     }
 
     /// Reads a path.

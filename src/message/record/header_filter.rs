@@ -1,9 +1,8 @@
-//! Keeps credentials out of the destinations that people query. An archive has all headers, so that
-//! a restore gives the original message.
+//! Keeps credentials out of the destinations (docs/reference/formats.md#credentials-in-headers).
 
 use std::borrow::Cow;
 
-use jetsink_base::secret::names_credential;
+use jetsink_base::secret::{ACCESS_HEADERS, names_credential};
 
 use crate::envelope::Headers;
 
@@ -12,6 +11,9 @@ use crate::envelope::Headers;
 pub enum HeaderFilter {
     #[default]
     All,
+    /// Leaves out the usual headers that give access, unless they are `kept`. A name that only looks
+    /// like a credential's stays, so that a restore gives the original message.
+    WithoutAccess { kept: Vec<String> },
     /// Leaves out the names that look like those of credentials, unless they are `kept`.
     WithoutCredentials { kept: Vec<String> },
 }
@@ -24,13 +26,21 @@ impl HeaderFilter {
         }
     }
 
-    pub fn omits(&self, name: &str) -> bool {
-        match self {
-            Self::All => false,
-            Self::WithoutCredentials { kept } => {
-                names_credential(name) && !kept.iter().any(|kept| kept.eq_ignore_ascii_case(name))
-            }
+    /// The filter of files or objects with these `keep_headers`.
+    pub fn of_archive(names: &[String]) -> Self {
+        Self::WithoutAccess {
+            kept: names.to_vec(),
         }
+    }
+
+    pub fn omits(&self, name: &str) -> bool {
+        let is_named = |other: &str| other.eq_ignore_ascii_case(name);
+        let (is_credential, kept) = match self {
+            Self::All => return false,
+            Self::WithoutAccess { kept } => (ACCESS_HEADERS.into_iter().any(is_named), kept),
+            Self::WithoutCredentials { kept } => (names_credential(name), kept),
+        };
+        is_credential && !kept.iter().any(|kept| is_named(kept))
     }
 
     pub fn apply<'a>(&self, headers: &'a Headers) -> Cow<'a, Headers> {
@@ -55,9 +65,25 @@ mod tests {
         for name in ["Authorization", "Tag", "X-Auth-Token", "Token-Count"] {
             headers.append(name, "1");
         }
-        let filtered = HeaderFilter::keeping(&["token-count".to_owned()]).apply(&headers);
-        let names = Vec::from_iter(filtered.iter().map(|(name, _)| name));
-        assert_eq!(names, ["Tag", "Token-Count"]);
+        let kept = |name: &str| [name.to_owned()];
+        for (filter, expected) in [
+            (
+                HeaderFilter::keeping(&kept("token-count")),
+                "Tag Token-Count",
+            ),
+            (
+                HeaderFilter::of_archive(&[]),
+                "Tag X-Auth-Token Token-Count",
+            ),
+            (
+                HeaderFilter::of_archive(&kept("authorization")),
+                "Authorization Tag X-Auth-Token Token-Count",
+            ),
+        ] {
+            let filtered = filter.apply(&headers);
+            let names = Vec::from_iter(filtered.iter().map(|(name, _)| name));
+            assert_eq!(names.join(" "), expected);
+        }
         assert_eq!(*HeaderFilter::All.apply(&headers), headers);
     }
 }

@@ -56,6 +56,14 @@ impl RecordEncoder {
         }
     }
 
+    #[must_use]
+    pub fn with_header_filter(self, header_filter: HeaderFilter) -> Self {
+        Self {
+            header_filter,
+            ..self
+        }
+    }
+
     /// Appends one line, its newline included. A raw payload keeps its own line breaks.
     ///
     /// # Errors
@@ -427,6 +435,7 @@ mod tests {
     fn a_redriven_message_says_where_its_original_was() {
         let message = |sequence: &'static str| {
             envelope(7)
+                .header("Nats-Msg-Id", "jetsink.redrive.ORDERS.3.1.1")
                 .header("Jetsink-Original-Stream", "ORDERS")
                 .header("Jetsink-Original-Stream-Sequence", sequence)
                 .header(

@@ -1,8 +1,13 @@
-//! Subjects that have no rule, although other subjects are hidden or encrypted.
+//! Messages that the rules would not protect: no rule takes them, although others are hidden or
+//! encrypted, or their rule moves a hidden value past its mask.
 
+use jetsink_base::position::Position;
 use jetsink_base::subject::SubjectPattern;
 use jetsink_base::text::on_one_line;
 use jetsink_config::Settings;
+use jetsink_delivery::Rejection;
+use jetsink_message::record::Record;
+use jetsink_stages::Gate;
 use jetsink_stages::coverage::{RuleCoverage, Section};
 use jetsink_stages::watch::ReachableSubjects;
 
@@ -30,8 +35,9 @@ impl Gaps {
         Self(gaps.collect())
     }
 
-    pub(super) const fn is_empty(&self) -> bool {
-        self.0.is_empty()
+    /// Whether [`of_message`](Self::of_message) can find anything.
+    pub(super) fn can_stop_a_message(&self, gate: &Gate) -> bool {
+        !self.0.is_empty() || gate.can_bypass_masks()
     }
 
     /// Whether the pipeline stops before each message that matches no encryption rule.
@@ -59,16 +65,17 @@ impl Gaps {
         harms.collect()
     }
 
-    /// The harms to a message with this subject that are not accepted. `reach` is called only if it
-    /// matches no rule.
-    pub(super) fn of_subject(
+    /// The harms to this message that are not accepted. `reach` is called only if it matches no rule.
+    pub(super) fn of_message(
         &self,
-        subject: &str,
+        record: &Record,
+        gate: &Gate,
         reach: impl Fn() -> ReachableSubjects,
     ) -> Vec<Harm> {
+        let subject = &record.subject;
         let open = self.0.iter().filter(|Gap { rules, accepted }| {
-            !rules.covers(subject)
-                && !accepted.iter().any(|pattern| pattern.matches(subject))
+            !accepted.iter().any(|pattern| pattern.matches(subject))
+                && !rules.covers(record, gate)
                 && rules.protects_some_of(&reach())
         });
         let harms = open.map(|gap| {
@@ -77,7 +84,19 @@ impl Gaps {
             let own = own.unwrap_or_else(|_| SubjectPattern::everything());
             harm(&gap.rules, &message, vec![own])
         });
-        harms.collect()
+        harms.chain(gate.mask_bypass(record).map(bypass)).collect()
+    }
+}
+
+fn bypass(rejection: Rejection) -> Harm {
+    Harm {
+        kind: HarmKind::MaskBypassed,
+        scope: match rejection.position {
+            Some(Position::Path(path)) => Scope::name(path),
+            Some(_) | None => Scope::Unacceptable,
+        },
+        seen: format!("a message would be stored unmasked ({})", rejection.detail),
+        remedy: "hide the path that the value has after payload too".to_owned(),
     }
 }
 
@@ -93,10 +112,16 @@ fn harm(coverage: &RuleCoverage, messages: &str, subjects: Vec<SubjectPattern>) 
         Section::Transform => ("transform", "unmasked", "empty"),
         Section::Encryption => ("encryption", "unencrypted", "just enabled = false"),
     };
+    let has_condition = subjects.iter().any(|open| coverage.has_condition_on(open));
+    let cause = if has_condition {
+        " (a when can be false)"
+    } else {
+        ""
+    };
     Harm {
         kind: kind_of(coverage),
         scope: Scope::Subjects(subjects),
-        seen: format!("{messages} no {section} rule, and would be stored {state}"),
+        seen: format!("{messages} no {section} rule{cause}, and would be stored {state}"),
         remedy: format!(
             "add a last [[{section}.rules]] without a subject, which is {no_protection} if there is nothing to protect"
         ),

@@ -10,9 +10,12 @@ use jetsink_config::Settings;
 use jetsink_delivery::BoxFuture;
 use jetsink_jetstream::api::{ConsumerInfo, StreamInfo};
 use jetsink_jetstream::preflight::refill_advice;
+use jetsink_message::envelope::{Envelope, SourceNames};
+use jetsink_message::record::Record;
 use jetsink_nats::{Connection, ConsumerSettings};
 use jetsink_sinks_contract::DestinationKind;
 use jetsink_sinks_kit::disk::is_unused;
+use jetsink_stages::Gate;
 
 use super::acceptance::Scope;
 use super::harm::{Harm, HarmKind};
@@ -144,19 +147,33 @@ impl Review<'_> {
     }
 
     /// The message at which a gap of the rules has stopped the pipeline. Reading it, unlike pulling it,
-    /// raises no delivery count. `noticed` is the subject of such a message that this process has seen.
-    pub(super) async fn unprotected_message(&self, noticed: Option<&str>) -> Vec<Harm> {
+    /// raises no delivery count. `noticed` is such a message that this process has seen.
+    pub(super) async fn unprotected_message(
+        &self,
+        noticed: Option<Envelope>,
+        gate: &Gate,
+    ) -> Vec<Harm> {
         let durable = self.durable.as_ref();
-        if self.gaps.is_empty() || durable.is_none_or(|durable| durable.num_ack_pending == 0) {
+        let has_pending = durable.is_some_and(|durable| durable.num_ack_pending > 0);
+        if !has_pending || !self.gaps.can_stop_a_message(gate) {
             return Vec::new();
         }
-        let partition = self.settings.consumer.partition;
-        let first = self.first_unsettled_message().await;
-        let first = first.map(|message| without_partition(message.subject, partition));
-        let subject = noticed.or(first.as_deref());
-        subject.map_or_else(Vec::new, |subject| {
-            self.gaps.of_subject(subject, || self.reach())
+        let message = match noticed {
+            Some(message) => Some(message),
+            None => self.first_unsettled_envelope().await,
+        };
+        message.map_or_else(Vec::new, |message| {
+            let record = Record::new(message);
+            self.gaps.of_message(&record, gate, || self.reach())
         })
+    }
+
+    async fn first_unsettled_envelope(&self) -> Option<Envelope> {
+        let consumer = &self.settings.consumer;
+        let mut message = self.first_unsettled_message().await?;
+        message.subject = without_partition(message.subject, consumer.partition);
+        let source = SourceNames::shared(&consumer.stream, &consumer.durable);
+        Some(message.into_envelope(&source, 1))
     }
 }
 

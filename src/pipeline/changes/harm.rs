@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use jetsink_base::reason::ReasonCode;
 use jetsink_config::{ConsumerSetting, Settings};
 use jetsink_diagnostics::{Code, Finding};
 use jetsink_nats::{ConsumerSettings, NatsError};
@@ -28,6 +29,7 @@ pub enum HarmKind {
     SharedRuleLost,
     PayloadUndecided,
     MaskSkipped,
+    MaskBypassed,
     SubjectsUnmasked,
     SubjectsUnencrypted,
     ExpiryUnmarked,
@@ -76,6 +78,7 @@ impl HarmKind {
             Self::SharedRuleLost => ("shared_rule_lost", Code::PipelineChanged),
             Self::PayloadUndecided => ("payload_undecided", Code::DeadLetterUnmasked),
             Self::MaskSkipped => ("mask_skipped", Code::PipelineChanged),
+            Self::MaskBypassed => (ReasonCode::MaskBypassed.as_str(), Code::SubjectUnmasked),
             Self::SubjectsUnmasked => ("subjects_unmasked", Code::SubjectUnmasked),
             Self::SubjectsUnencrypted => ("subjects_unencrypted", Code::SubjectUnencrypted),
             Self::ExpiryUnmarked => ("expiry_unmarked", Code::SinkTable),

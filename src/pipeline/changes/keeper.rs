@@ -8,6 +8,7 @@ use jetsink_base::activity::QuietSleep;
 use jetsink_config::Settings;
 use jetsink_delivery::Received;
 use jetsink_jetstream::api::ConsumerInfo;
+use jetsink_message::envelope::Envelope;
 use jetsink_nats::{ApiError, BoundConsumer, ConsumerNotes, MetadataError};
 use jetsink_stages::Gate;
 use jetsink_telemetry::{Health, Metrics};
@@ -30,7 +31,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct RecordKeeper {
     state: Mutex<State>,
     reloaded: Notify,
-    gate: Arc<Gate>,
+    pub(super) gate: Arc<Gate>,
     metrics: Arc<Metrics>,
     health: Health,
 }
@@ -55,8 +56,8 @@ struct State {
     is_failing: bool,
     /// The reader of advisories lacks the proof that the durable has stored messages.
     needs_mark: bool,
-    /// The subject of the message at which a gap of the rules has stopped the pipeline.
-    held_subject: Option<String>,
+    /// The message at which a gap of the rules has stopped the pipeline.
+    held_message: Option<Envelope>,
     /// The position at which the durable was found ahead of its stream.
     ahead_at: Option<u64>,
 }
@@ -79,7 +80,7 @@ impl RecordKeeper {
             is_rejected: false,
             is_failing: false,
             needs_mark: false,
-            held_subject: None,
+            held_message: None,
             ahead_at: None,
         };
         Self {
@@ -123,7 +124,7 @@ impl RecordKeeper {
             .and_then(|(used, durable)| used.is(durable));
         state.needs_mark =
             review.settings.sink_facts().has_lasting_effects && is_marked != Some(true);
-        state.held_subject = None;
+        state.held_message = None;
         state.ahead_at = None;
     }
 
@@ -187,21 +188,19 @@ impl RecordKeeper {
         self.reloaded.notify_one();
     }
 
-    /// The position of the first message that matches no rule, if the rules have a gap.
+    /// The position of the first message that the rules would not protect.
     pub(crate) fn find_unprotected(&self, deliveries: &[Received]) -> Option<usize> {
         let mut state = self.state.lock();
-        if state.gaps.is_empty() {
+        if !state.gaps.can_stop_a_message(&self.gate) {
             return None;
         }
         let is_unprotected = |delivery: &Received| {
-            let harms = state
-                .gaps
-                .of_subject(&delivery.envelope().subject, || self.gate.reach());
-            delivery.verdict().is_none() && !harms.is_empty()
+            let (gaps, gate) = (&state.gaps, &self.gate);
+            let harms = || gaps.of_message(delivery.record(), gate, || gate.reach());
+            delivery.verdict().is_none() && !harms().is_empty()
         };
         let position = deliveries.iter().position(is_unprotected)?;
-        let subject = &deliveries.get(position)?.envelope().subject;
-        state.held_subject = Some(subject.to_string());
+        state.held_message = Some(deliveries.get(position)?.envelope().clone());
         Some(position)
     }
 
@@ -213,10 +212,10 @@ impl RecordKeeper {
         !super::gone::durable_ahead(consumer, position).is_accepted(consumer)
     }
 
-    /// The held subject, and the position at which the durable is ahead.
-    pub(super) fn noticed(&self) -> (Option<String>, Option<u64>) {
+    /// The held message, and the position at which the durable is ahead.
+    pub(super) fn noticed(&self) -> (Option<Envelope>, Option<u64>) {
         let state = self.state.lock();
-        (state.held_subject.clone(), state.ahead_at)
+        (state.held_message.clone(), state.ahead_at)
     }
 
     /// Updates the record whenever that is due, until it is dropped. The pipeline never waits for it.

@@ -198,6 +198,7 @@ pub(super) fn of_rules(settings: &Settings) -> Vec<Harm> {
     let dropped = dropped.filter(|dropped| dropped.section != "dead_letter");
     let mut harms = Vec::from_iter(dropped.map(of_dropped_rules));
     harms.extend(of_skipped_masks(settings));
+    harms.extend(of_copied_values(settings));
     harms
 }
 
@@ -209,18 +210,38 @@ fn of_skipped_masks(settings: &Settings) -> Vec<Harm> {
         if !reachable.iter().any(|pattern| pattern.overlaps(subject)) {
             continue;
         }
-        let paths = skipped.paths.join(", ");
+        let paths = Vec::from_iter(skipped.values.iter().map(describe_value)).join(", ");
         harms.push(Harm {
             kind: HarmKind::MaskSkipped,
-            scope: Scope::Names(skipped.paths.iter().map(ToString::to_string).collect()),
+            scope: Scope::Names(skipped.values.iter().map(entry_name).collect()),
             seen: format!(
                 "transform.rules[{first}] (subject {subject}) applies instead of transform.rules[{later}] \
                  (subject {later_subject}), and does not hide {paths}"
             ),
-            remedy: "repeat these paths in the first rule".to_owned(),
+            remedy: "repeat these steps in the first rule".to_owned(),
         });
     }
     harms
+}
+
+fn of_copied_values(settings: &Settings) -> Vec<Harm> {
+    let reachable = crate::reach(settings, None, None).patterns();
+    let mut copies = settings.gate.transform.copied_values();
+    copies.retain(|copy| {
+        reachable
+            .iter()
+            .any(|pattern| pattern.overlaps(copy.subject))
+    });
+    let harms = copies.into_iter().map(|copy| Harm {
+        kind: HarmKind::MaskBypassed,
+        seen: format!(
+            "{} copies the hidden {} to a place that the rule does not hide",
+            copy.step, copy.path
+        ),
+        scope: Scope::name(copy.path),
+        remedy: "hide the copy too, or remove it".to_owned(),
+    });
+    harms.collect()
 }
 
 /// What the flag `--set` drops of the protection in the `written` file.
@@ -295,11 +316,23 @@ fn exposures(exposed: &ProtectedValues) -> [Loss; 4] {
 
 /// The names by which the user accepts that these values are not hidden.
 pub fn hidden_scope(values: &ProtectedValues) -> Scope {
-    let names = values.hidden.keys().map(|value| match value {
+    let names = values.hidden.keys().map(entry_name);
+    Scope::Names(BTreeSet::from_iter(names).into_iter().collect())
+}
+
+fn entry_name(value: &HiddenValue) -> String {
+    match value {
         HiddenValue::Path(path) | HiddenValue::Original(path) => path.clone(),
         HiddenValue::UnlistedFields => "unlisted_fields".to_owned(),
-    });
-    Scope::Names(BTreeSet::from_iter(names).into_iter().collect())
+    }
+}
+
+fn describe_value(value: &HiddenValue) -> String {
+    match value {
+        HiddenValue::Path(path) => path.clone(),
+        HiddenValue::Original(path) => format!("the original {path}"),
+        HiddenValue::UnlistedFields => "the fields that only or payload leaves out".to_owned(),
+    }
 }
 
 pub(super) fn clause(loss: &str, mut names: Vec<String>) -> String {
@@ -313,11 +346,7 @@ pub(super) fn clause(loss: &str, mut names: Vec<String>) -> String {
 /// Each hidden value, such as `payload.email on orders.eu`.
 pub fn describe_hidden(values: &ProtectedValues) -> Vec<String> {
     let describe = |(value, subjects): (&HiddenValue, &Vec<SubjectPattern>)| {
-        let value = match value {
-            HiddenValue::Path(path) => path.clone(),
-            HiddenValue::Original(path) => format!("the original {path}"),
-            HiddenValue::UnlistedFields => "the fields that only or payload leaves out".to_owned(),
-        };
+        let value = describe_value(value);
         if *subjects == [SubjectPattern::everything()] {
             value
         } else {

@@ -104,7 +104,22 @@ fn find(settings: &Settings, reach: Option<&ReachableSubjects>) -> Vec<Harm> {
     let masked = values
         .iter()
         .filter_map(|value| masked_key(value, settings, reach));
-    literal.chain(masked).collect()
+    let unescaped = unescaped_texts(settings);
+    literal.chain(masked).chain(unescaped).collect()
+}
+
+fn unescaped_texts(settings: &Settings) -> impl Iterator<Item = Harm> {
+    let sink = &settings.sink;
+    settings.gate.transform.text_rules().filter_map(|rule| {
+        let syntax = sink.chosen().syntax_of_text(rule.media_type.as_deref())?;
+        Some(harm(
+            format!(
+                "transform.rules[{}].payload has placeholders and is sent as {syntax}, so a message's text could become syntax",
+                rule.index
+            ),
+            format!("move the string to sink.{}.body, which escapes each value", sink.name()),
+        ))
+    })
 }
 
 fn masked_key(

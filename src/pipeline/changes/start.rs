@@ -73,8 +73,8 @@ impl RecordKeeper {
             }
         }
 
-        let (held_subject, noticed_ahead) = self.noticed();
-        let mut obstacles = review.unprotected_message(held_subject.as_deref()).await;
+        let (held_message, noticed_ahead) = self.noticed();
+        let mut obstacles = review.unprotected_message(held_message, &self.gate).await;
         if let Some(position) = review.position_ahead(noticed_ahead).await {
             self.note_ahead(position);
             review.remember_ahead(position).await;

@@ -10,7 +10,12 @@ impl Shorthand for ClickhouseSettings {
     fn forms(&self) -> Forms {
         Forms::new(
             "clickhouse://USER@HOST/DATABASE (clickhouses:// for TLS)",
-            &["clickhouse", "clickhouses"],
+            &[
+                "clickhouse",
+                "clickhouses",
+                "clickhouse+http",
+                "clickhouse+https",
+            ],
         )
     }
 
@@ -31,7 +36,8 @@ impl Shorthand for ClickhouseSettings {
         );
         let destination = Destination::new(identity)
             .with("url", url.as_str())
-            .with("table", address.table);
+            .with("table", address.table)
+            .reached_by(address, &url);
         if url.password().is_some() && url.set_password(None).is_ok() {
             return Ok(destination.with_password_in("CLICKHOUSE_PASSWORD", url.into()));
         }
@@ -43,7 +49,7 @@ impl Shorthand for ClickhouseSettings {
 fn http_url(address: &Address<'_>) -> Option<Url> {
     let written = Url::parse(address.text).ok()?;
     let (scheme, usual_port) = match written.scheme() {
-        "clickhouses" => ("https", 8443),
+        "clickhouses" | "clickhouse+https" => ("https", 8443),
         _ => ("http", 8123),
     };
     let database = written.path().trim_matches('/');

@@ -56,6 +56,18 @@ pub trait SinkSettings: Send + Sync {
         self.input(record).err()
     }
 
+    /// Whether the destination never gets this header of a message, unless a setting names it. A redrive
+    /// can then do without its value.
+    fn omits_header(&self, _name: &str) -> bool {
+        false
+    }
+
+    /// The syntax in which the destination reads a payload that is a text, if the sink's setting `body`
+    /// could escape values for it. `media_type` is the message's `Content-Type`.
+    fn syntax_of_text(&self, _media_type: Option<&str>) -> Option<&'static str> {
+        None
+    }
+
     /// Looks at the destination and changes no records: at each start of the daemon, and for
     /// `jetsink check --connect`. The method must return within seconds, also when the destination
     /// is down.

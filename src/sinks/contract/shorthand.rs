@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use jetsink_base::input::expand_home;
 use jetsink_base::secret::Secret;
+use jetsink_base::value::address::is_loopback;
 use jetsink_base::value::{InvalidValue, PostgresUrl};
 use percent_encoding::percent_decode_str;
 
@@ -115,6 +116,16 @@ impl Destination {
     /// Sets a key of the sink's table.
     pub fn with(mut self, key: &'static str, value: impl Into<String>) -> Self {
         self.keys.push((key, value.into()));
+        self
+    }
+
+    /// Notes the HTTP `url` that the address stands for. If that has no TLS and the scheme does not
+    /// say so, jetsink refuses to send a password to another host.
+    pub fn reached_by(mut self, address: &Address<'_>, url: &url::Url) -> Self {
+        let is_exposed = url.scheme() == "http" && !url.host_str().is_some_and(is_loopback);
+        let scheme = address.text.split(':').next();
+        let scheme = scheme.filter(|scheme| is_exposed && !scheme.contains('+'));
+        self.implicitly_plain = scheme.map(str::to_owned);
         self
     }
 

@@ -26,8 +26,8 @@ pub(super) struct DocumentEncoder {
 
 impl DocumentEncoder {
     pub(super) fn new(settings: &ElasticsearchSettings) -> Self {
-        let mut records = RecordEncoder::new(settings.record, settings.payload_mode);
-        records.header_filter = HeaderFilter::keeping(&settings.keep_headers);
+        let records = RecordEncoder::new(settings.record, settings.payload_mode)
+            .with_header_filter(HeaderFilter::keeping(&settings.keep_headers));
         Self {
             records,
             time: TimeText::default(),

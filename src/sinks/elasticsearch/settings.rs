@@ -10,7 +10,9 @@ use jetsink_diagnostics::Detail;
 use jetsink_disposition::{Fault, PartialOutages, Refusal};
 use jetsink_message::envelope::{SourceNames, bucket_of};
 use jetsink_message::expression::{Expression, Operand};
-use jetsink_message::record::{FieldPath, PayloadMode, Record, RecordContent, Template};
+use jetsink_message::record::{
+    FieldPath, HeaderFilter, PayloadMode, Record, RecordContent, Template,
+};
 use jetsink_sinks_contract::abilities::{Auditable, Tabular};
 use jetsink_sinks_contract::deletes::{BucketDeletes, DeleteHandling};
 use jetsink_sinks_contract::facts::names_in_use;
@@ -497,6 +499,10 @@ impl SinkSettings for ElasticsearchSettings {
         if self.record == RecordContent::Payload {
             checks.needs_bodies("record", "record = \"full\"");
         }
+    }
+
+    fn omits_header(&self, name: &str) -> bool {
+        HeaderFilter::keeping(&self.keep_headers).omits(name)
     }
 
     fn facts(&self, pipeline: &FactsContext<'_>) -> SinkFacts {

@@ -1,7 +1,6 @@
 //! `--to elasticsearch://USER@HOST/INDEX`.
 
 use jetsink_base::value::InvalidValue;
-use jetsink_base::value::address::is_loopback;
 use jetsink_sinks_contract::{Address, Destination, Forms, Shorthand};
 use url::Url;
 
@@ -41,22 +40,16 @@ impl Shorthand for ElasticsearchSettings {
             url.host_str().unwrap_or_default(),
             url.port_or_known_default().unwrap_or_default(),
         );
-        let mut destination = Destination::new(identity)
+        let destination = Destination::new(identity)
             .with("url", url.as_str())
             .with("index", index)
-            .with("search", "payload");
-        let scheme = address.text.split(':').next();
-        let scheme = scheme.filter(|scheme| !scheme.contains('+') && !is_on_this_machine(&url));
-        destination.implicitly_plain = scheme.map(str::to_owned);
+            .with("search", "payload")
+            .reached_by(address, &url);
         if url.password().is_some() && url.set_password(None).is_ok() {
             return Ok(destination.with_password_in("ELASTICSEARCH_PASSWORD", url.into()));
         }
         Ok(destination)
     }
-}
-
-fn is_on_this_machine(url: &Url) -> bool {
-    url.host_str().is_some_and(is_loopback)
 }
 
 /// The index is taken as it is written, since a template is no valid path of a URL.

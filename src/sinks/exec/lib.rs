@@ -34,9 +34,7 @@ use std::time::Duration;
 
 use jetsink_delivery::{BoxFuture, Sink, SinkProfile, Turn, WriteBatch, WriteReport};
 use jetsink_disposition::{Destination, Fault, Quote, Refusal};
-use jetsink_message::record::{
-    BYTES_PER_RECORD, PayloadMode, Record, RecordContent, RecordEncoder,
-};
+use jetsink_message::record::{BYTES_PER_RECORD, Record, RecordEncoder};
 use jetsink_sinks_kit::driver::{self, Call, Grouping, Writer};
 
 use self::protocol::{Failure, FailureKind, Response};
@@ -44,7 +42,7 @@ use self::supervisor::Supervisor;
 pub use settings::ExecSettings;
 
 struct ExecSink {
-    payload_mode: PayloadMode,
+    settings: ExecSettings,
     supervisor: Supervisor,
 }
 
@@ -53,7 +51,7 @@ impl ExecSink {
     /// not the opening of a sink.
     fn new(settings: &ExecSettings) -> Self {
         Self {
-            payload_mode: settings.payload_mode,
+            settings: settings.clone(),
             supervisor: Supervisor::new(settings.clone()),
         }
     }
@@ -111,10 +109,7 @@ impl Writer for ExecSink {
         let sizes = messages
             .iter()
             .map(|message| message.payload.len() + BYTES_PER_RECORD);
-        (
-            RecordEncoder::new(RecordContent::Full, self.payload_mode),
-            Vec::with_capacity(sizes.sum()),
-        )
+        (self.settings.encoder(), Vec::with_capacity(sizes.sum()))
     }
 
     fn encode(

@@ -6,7 +6,7 @@ use jetsink_base::error::chain;
 use jetsink_base::secret::REDACTED;
 use jetsink_base::text::shell_word;
 use jetsink_disposition::Refusal;
-use jetsink_message::record::{Record, RecordContent, RecordEncoder};
+use jetsink_message::record::Record;
 use jetsink_sinks_contract::SinkInput;
 use jetsink_sinks_kit::masking::{hints_at_credential, is_ordinary};
 
@@ -27,8 +27,7 @@ pub(super) fn input(settings: &ExecSettings, record: &Record) -> Result<SinkInpu
         input.add("input", &record.payload);
     } else {
         let mut lines = protocol::header(1, 1).into_bytes();
-        RecordEncoder::new(RecordContent::Full, settings.payload_mode)
-            .write_record(record, &mut lines)?;
+        settings.encoder().write_record(record, &mut lines)?;
         input.add("input", lines);
     }
     Ok(input)

@@ -10,7 +10,7 @@ use jetsink_base::value::{Checks, ConfigDuration, Form, duration};
 use jetsink_delivery::{BoxFuture, Sink};
 use jetsink_disposition::{Fault, PartialOutages, Refusal};
 use jetsink_message::envelope::SourceNames;
-use jetsink_message::record::{PayloadMode, Record, RecordContent, RecordEncoder};
+use jetsink_message::record::{HeaderFilter, PayloadMode, Record, RecordContent, RecordEncoder};
 use jetsink_sinks_contract::deletes::DeleteHandling;
 use jetsink_sinks_contract::misreading::{Corrected, Misreading};
 use jetsink_sinks_contract::{
@@ -61,6 +61,10 @@ pub struct ExecSettings {
     /// How a record holds the payload. See docs/reference/formats.md#payloads. With `each_message`,
     /// only `json_only` has an effect: it rejects payloads that are not JSON.
     pub(super) payload_mode: PayloadMode,
+    /// Headers that a full record keeps although their names look like those of credentials.
+    /// See docs/reference/formats.md#credentials-in-headers. Example: `["Token-Count"]`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) keep_headers: Vec<String>,
     /// How long the plug-in may take to print its greeting.
     #[serde(with = "ConfigDuration")]
     pub(super) start_timeout: Duration,
@@ -94,6 +98,7 @@ impl Default for ExecSettings {
             pass_environment: Vec::new(),
             secret_environment: BTreeMap::new(),
             payload_mode: PayloadMode::default(),
+            keep_headers: Vec::new(),
             start_timeout: Duration::from_secs(10),
             stderr: Stderr::default(),
         }
@@ -109,6 +114,11 @@ impl ExecSettings {
     pub(super) fn shown_program(&self) -> String {
         let program = self.program();
         assigned_variable(program).map_or_else(|| program.to_owned(), |name| format!("{name}=…"))
+    }
+
+    pub(super) fn encoder(&self) -> RecordEncoder {
+        RecordEncoder::new(RecordContent::Full, self.payload_mode)
+            .with_header_filter(HeaderFilter::keeping(&self.keep_headers))
     }
 
     fn check_variables(&self, checks: &mut Checks<'_>) {
@@ -148,6 +158,7 @@ impl ExecSettings {
 
 impl SinkSettings for ExecSettings {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
+        checks.header_names("keep_headers", &self.keep_headers);
         if self.command.is_empty() {
             checks.missing(
                 "command",
@@ -168,6 +179,10 @@ impl SinkSettings for ExecSettings {
             "is too long",
             "write \"1h\" or less",
         );
+    }
+
+    fn omits_header(&self, name: &str) -> bool {
+        HeaderFilter::keeping(&self.keep_headers).omits(name)
     }
 
     fn facts(&self, pipeline: &FactsContext<'_>) -> SinkFacts {
@@ -221,9 +236,7 @@ impl SinkSettings for ExecSettings {
         if self.each_message {
             return check_message(record, self.payload_mode).err();
         }
-        RecordEncoder::new(RecordContent::Full, self.payload_mode)
-            .write_record(record, &mut Vec::new())
-            .err()
+        self.encoder().write_record(record, &mut Vec::new()).err()
     }
 
     fn input(&self, record: &Record) -> Result<SinkInput, Refusal> {

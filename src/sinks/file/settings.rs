@@ -9,7 +9,7 @@ use jetsink_base::value::{ByteSize, Checks, ConfigDuration, is_not_set};
 use jetsink_delivery::{BoxFuture, Sink};
 use jetsink_disposition::{PartialOutages, Refusal};
 use jetsink_message::envelope::SourceNames;
-use jetsink_message::record::{PayloadMode, Record, RecordContent};
+use jetsink_message::record::{HeaderFilter, PayloadMode, Record, RecordContent};
 use jetsink_sinks_contract::abilities::{Auditable, FileOutput};
 use jetsink_sinks_contract::archive::ArchiveReader;
 use jetsink_sinks_contract::deletes::DeleteHandling;
@@ -44,6 +44,10 @@ pub struct FileSettings {
     pub record: RecordContent,
     /// How a full record holds the payload. See docs/reference/formats.md#payloads.
     pub payload_mode: PayloadMode,
+    /// Headers to store although they give access, such as `Authorization` and `Cookie`.
+    /// See docs/reference/formats.md#credentials-in-headers. Example: `["Cookie"]`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub keep_headers: Vec<String>,
     /// How records are spread over subdirectories: `none`, `subject`, `day`, or a template such as
     /// `{tokens[1]}/{timestamp:%Y-%m-%d}`.
     pub partition: Partition,
@@ -80,6 +84,7 @@ impl Default for FileSettings {
             directory: PathBuf::new(),
             record: RecordContent::default(),
             payload_mode: PayloadMode::default(),
+            keep_headers: Vec::new(),
             partition: Partition::default(),
             rotate_bytes: ByteSize(128 << 20),
             rotate_age: ConfigDuration(Duration::from_secs(3600)),
@@ -97,6 +102,7 @@ impl FileSettings {
             layout: Layout::Segments,
             record: self.record,
             payload_mode: self.payload_mode,
+            header_filter: HeaderFilter::of_archive(&self.keep_headers),
             partition: self.partition.clone(),
         }
     }
@@ -104,6 +110,7 @@ impl FileSettings {
 
 impl SinkSettings for FileSettings {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
+        checks.header_names("keep_headers", &self.keep_headers);
         checks.path(
             "directory",
             &mut self.directory,
@@ -117,6 +124,11 @@ impl SinkSettings for FileSettings {
         if self.record != RecordContent::Full {
             checks.needs_bodies("record", "record = \"full\"");
         }
+    }
+
+    fn omits_header(&self, name: &str) -> bool {
+        self.record != RecordContent::Full
+            || HeaderFilter::of_archive(&self.keep_headers).omits(name)
     }
 
     fn facts(&self, _pipeline: &FactsContext<'_>) -> SinkFacts {

@@ -7,7 +7,7 @@ use jetsink_base::value::{Checks, is_not_set};
 use jetsink_delivery::{BoxFuture, Sink};
 use jetsink_disposition::{PartialOutages, Refusal};
 use jetsink_message::envelope::SourceNames;
-use jetsink_message::record::{PayloadMode, Record, RecordContent};
+use jetsink_message::record::{HeaderFilter, PayloadMode, Record, RecordContent};
 use jetsink_sinks_contract::abilities::{Auditable, FileOutput};
 use jetsink_sinks_contract::archive::ArchiveReader;
 use jetsink_sinks_contract::deletes::DeleteHandling;
@@ -37,6 +37,10 @@ pub struct FilesSettings {
     pub record: RecordContent,
     /// How a full record holds the payload. See docs/reference/formats.md#payloads.
     pub payload_mode: PayloadMode,
+    /// Headers to store although they give access, such as `Authorization` and `Cookie`.
+    /// See docs/reference/formats.md#credentials-in-headers. Example: `["Cookie"]`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub keep_headers: Vec<String>,
     /// The partitioning into directories: `none`, `subject`, `day`, or a template such as
     /// `{tokens[1]}/{timestamp:%Y-%m-%d}`.
     pub partition: Partition,
@@ -49,6 +53,7 @@ impl FilesSettings {
             layout: Layout::OneFilePerMessage,
             record: self.record,
             payload_mode: self.payload_mode,
+            header_filter: HeaderFilter::of_archive(&self.keep_headers),
             partition: self.partition.clone(),
         }
     }
@@ -56,6 +61,7 @@ impl FilesSettings {
 
 impl SinkSettings for FilesSettings {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
+        checks.header_names("keep_headers", &self.keep_headers);
         checks.path(
             "directory",
             &mut self.directory,
@@ -65,6 +71,11 @@ impl SinkSettings for FilesSettings {
         if self.record != RecordContent::Full {
             checks.needs_bodies("record", "record = \"full\"");
         }
+    }
+
+    fn omits_header(&self, name: &str) -> bool {
+        self.record != RecordContent::Full
+            || HeaderFilter::of_archive(&self.keep_headers).omits(name)
     }
 
     fn facts(&self, _pipeline: &FactsContext<'_>) -> SinkFacts {

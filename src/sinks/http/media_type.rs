@@ -15,7 +15,8 @@ use super::settings::{Batching, HttpSettings};
 enum Syntax {
     Json,
     Form,
-    Xml,
+    /// XML or HTML.
+    Markup,
     Text,
 }
 
@@ -26,8 +27,8 @@ impl Syntax {
             Self::Json
         } else if name == "application/x-www-form-urlencoded" {
             Self::Form
-        } else if name.ends_with("/xml") || name.ends_with("+xml") {
-            Self::Xml
+        } else if name.ends_with("/xml") || name.ends_with("+xml") || name == "text/html" {
+            Self::Markup
         } else {
             Self::Text
         }
@@ -37,17 +38,38 @@ impl Syntax {
 impl HttpSettings {
     /// Whether the body would have another syntax without the `Content-Type` in `headers`.
     pub(super) fn has_decisive_media_type(&self) -> bool {
-        let mut headers = self.headers.iter();
-        let written = headers.find(|(name, _)| name.eq_ignore_ascii_case(CONTENT_TYPE.as_str()));
-        let written = written.and_then(|(_, value)| HeaderValue::from_str(&value.example()).ok());
+        let written = self.written_media_type();
         let is_raw = self.record == RecordContent::Raw;
         let changes_body = |media_type| match Syntax::of(&media_type) {
             Syntax::Form => self.body.is_some() || !is_raw,
-            Syntax::Xml => self.body.is_some(),
+            Syntax::Markup => self.body.is_some(),
             Syntax::Text => self.body.is_some() && !is_raw,
             Syntax::Json => self.body.is_some() && is_raw,
         };
         self.batch == Batching::None && written.is_some_and(changes_body)
+    }
+
+    /// See `SinkSettings::syntax_of_text`.
+    pub(super) fn syntax_of_raw_text(&self, media_type: Option<&str>) -> Option<&'static str> {
+        if self.record != RecordContent::Raw || self.body.is_some() {
+            return None;
+        }
+        if self.batch != Batching::None {
+            return Some("a batch of lines");
+        }
+        let stated = media_type.and_then(|name| HeaderValue::from_str(name).ok());
+        match Syntax::of(&self.written_media_type().or(stated)?) {
+            Syntax::Form => Some("a form"),
+            Syntax::Markup => Some("XML or HTML"),
+            Syntax::Json => Some("JSON"),
+            Syntax::Text => None,
+        }
+    }
+
+    fn written_media_type(&self) -> Option<HeaderValue> {
+        let mut headers = self.headers.iter();
+        let written = headers.find(|(name, _)| name.eq_ignore_ascii_case(CONTENT_TYPE.as_str()));
+        written.and_then(|(_, value)| HeaderValue::from_str(&value.example()).ok())
     }
 }
 
@@ -65,7 +87,7 @@ pub(super) fn encode(
     let encoded = match (&settings.body, syntax) {
         (None, Syntax::Form) if !is_raw => json::strict(&written).and_then(form_of_map),
         (Some(body), Syntax::Form) => Some(form(body, record)?),
-        (Some(body), Syntax::Xml) => escaped_string(body, record, escape_xml)?,
+        (Some(body), Syntax::Markup) => escaped_string(body, record, escape_xml)?,
         (Some(body), Syntax::Json) if is_raw => escaped_string(body, record, escape_json)?,
         (Some(_), Syntax::Text) if !is_raw => {
             let string = json::strict(&written).and_then(json::string);

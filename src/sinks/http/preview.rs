@@ -4,6 +4,7 @@ use std::io::Read as _;
 
 use flate2::read::GzDecoder;
 use jetsink_base::secret::{REDACTED, names_credential, written_credentials};
+use jetsink_base::value::may_have_secret;
 use jetsink_disposition::{Fault, Refusal};
 use jetsink_message::record::{Record, Template};
 use jetsink_sinks_contract::SinkInput;
@@ -174,6 +175,7 @@ fn shown_url(url: &Url, template: Option<&Template>, is_secret: bool) -> String 
     let example = template.and_then(|template| Url::parse(&template.example()).ok());
     let example = example.as_ref().map(pieces);
     let example = example.filter(|example| is_example_of(example, &sent));
+    let is_path_secret = is_secret || has_secret_path(example.as_ref().unwrap_or(&sent));
     let mut shown = format!("{}://", url.scheme());
     if has_user_info(url) {
         shown.push_str(&format!("{REDACTED}@"));
@@ -183,6 +185,7 @@ fn shown_url(url: &Url, template: Option<&Template>, is_secret: bool) -> String 
         let is_from_message = example.is_some() && written.value == VALUE;
         let name = piece.name.unwrap_or_default();
         shown.push(piece.separator);
+        let is_secret = is_secret || (is_path_secret && piece.separator == '/');
         if is_secret && !(is_from_message || piece.name.is_none() && piece.value.is_empty())
             || !is_ordinary(&decoded(name))
         {
@@ -194,6 +197,15 @@ fn shown_url(url: &Url, template: Option<&Template>, is_secret: bool) -> String 
         shown.push_str(if is_hidden { REDACTED } else { piece.value });
     }
     shown
+}
+
+/// If one segment of a path can be a secret, the others can be parts of it.
+fn has_secret_path(written: &[Piece<'_>]) -> bool {
+    let mut segments = written.iter().filter(|piece| piece.separator == '/');
+    segments.any(|segment| {
+        let text = decoded(segment.value);
+        may_have_secret(segment.value) || names_credential(&text) || !is_ordinary(&text)
+    })
 }
 
 fn decoded(text: &str) -> String {
@@ -265,9 +277,11 @@ mod tests {
             ),
             (
                 "https://ada:open@h/hooks/B07KQ2M9X?key=open&B07KQ2M9X",
-                "https://[redacted]@h/hooks/[redacted]?key=[redacted]&[redacted]",
+                "https://[redacted]@h/[redacted]/[redacted]?key=[redacted]&[redacted]",
             ),
             ("https://h/B07KQ2M9X{payload.id}", "https://h/[redacted]"),
+            ("https://h/front-door-opens-wide", "https://h/[redacted]"),
+            ("https://h/secret/open", "https://h/[redacted]/[redacted]"),
         ] {
             assert_eq!(shown(template, false), expected);
         }

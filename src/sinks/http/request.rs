@@ -12,7 +12,9 @@ use jetsink_base::json;
 use jetsink_disposition::{Destination, Fault, Refusal};
 use jetsink_message::envelope::{EDITED_HEADER, Envelope, RequestKey, TRACEPARENT, TraceParent};
 use jetsink_message::expression::{BodyExpression, Failure};
-use jetsink_message::record::{FillError, Record, RecordContent, RecordEncoder, Template};
+use jetsink_message::record::{
+    FillError, HeaderFilter, Record, RecordContent, RecordEncoder, Template,
+};
 use jetsink_sinks_web::client::WebClient;
 use reqwest::header::{
     AUTHORIZATION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderName,
@@ -59,7 +61,8 @@ pub(super) struct Request {
 impl Draft {
     pub(super) fn new(settings: &HttpSettings) -> Self {
         Self {
-            encoder: RecordEncoder::new(settings.record, settings.payload_mode),
+            encoder: RecordEncoder::new(settings.record, settings.payload_mode)
+                .with_header_filter(HeaderFilter::keeping(&settings.keep_headers)),
             body: Vec::new(),
             head: None,
             destination: Destination::default(),
@@ -96,6 +99,7 @@ impl Draft {
             self.head = Some((url.of(record)?, headers));
         }
         if let Some(expression) = &settings.body {
+            let record = &*as_seen_by_body(settings, record);
             let body = evaluate_body(expression, record)?;
             match unquoted(settings, &body) {
                 Some(text) => {
@@ -163,6 +167,7 @@ impl Draft {
     /// Writes the body for a single message.
     fn write_body(&mut self, settings: &HttpSettings, record: &Record) -> Result<Content, Refusal> {
         if let Some(expression) = &settings.body {
+            let record = &*as_seen_by_body(settings, record);
             let body = evaluate_body(expression, record)?;
             let text = unquoted(settings, &body);
             self.body
@@ -206,6 +211,7 @@ impl Draft {
         }
         // Only now is the type known, since it can be among the secret headers.
         if let (Batching::None, false, [message]) = (settings.batch, self.is_delete, messages) {
+            let message = &*as_seen_by_body(settings, message);
             body = media_type::encode(settings, message, &headers, body).map_err(Fault::Refused)?;
         }
         if settings.oauth2.is_set() {
@@ -300,6 +306,13 @@ pub(super) fn destination(
     Ok(Destination::named(&destination_name(
         settings, url, record,
     )?))
+}
+
+fn as_seen_by_body<'a>(settings: &HttpSettings, record: &'a Record) -> Cow<'a, Record> {
+    let body = settings.body.as_ref();
+    body.map_or(Cow::Borrowed(record), |body| {
+        body.view(record, &settings.keep_headers)
+    })
 }
 
 fn evaluate_body<'a>(
@@ -617,6 +630,7 @@ mod tests {
             ("record = 'raw'", "[<\"x\"\n]"),
             ("headers.Content-Type = 'text/plain'", "[<\"x\"\n]"),
             ("headers.Content-Type = 'text/xml'", "[&#60;&#34;x&#34;\n]"),
+            ("headers.Content-Type = 'text/html'", "[&#60;&#34;x&#34;\n]"),
             (
                 "record = 'raw'\nheaders.Content-Type = 'application/json'",
                 r#"[<\"x\"\n]"#,

@@ -9,7 +9,9 @@ use jetsink_delivery::{BacklogStrategy, BoxFuture, Order, Sink};
 use jetsink_disposition::{Fault, PartialOutages, Refusal};
 use jetsink_message::envelope::{SourceNames, bucket_of};
 use jetsink_message::expression::{BodyExpression, Expression};
-use jetsink_message::record::{PayloadMode, Record, RecordContent, Template, has_path_in_braces};
+use jetsink_message::record::{
+    HeaderFilter, PayloadMode, Record, RecordContent, Template, has_path_in_braces,
+};
 use jetsink_sinks_contract::abilities::Overwriting;
 use jetsink_sinks_contract::deletes::{BucketDeletes, DeleteHandling};
 use jetsink_sinks_contract::facts::names_in_use;
@@ -62,7 +64,7 @@ pub struct HttpSettings {
     pub(super) delete_url_source: DeleteUrlSource,
     /// What is sent instead of the payload, also within a batch: an expression whose strings take
     /// placeholders such as `{payload.room}`. The result is sent as JSON. A `Content-Type` in `headers`
-    /// makes it a form, XML or plain text, and `record = "raw"` makes it plain text. The URL and the
+    /// makes it a form, XML, HTML or plain text, and `record = "raw"` makes it plain text. The URL and the
     /// headers still read the whole payload. Example: `'{"text": "Hot in {payload.room}"}'`.
     pub body: Option<BodyExpression>,
     /// What one request contains: one message (`none`), or a batch as `lines` (also called
@@ -77,6 +79,10 @@ pub struct HttpSettings {
     pub(crate) record: RecordContent,
     /// How a full record holds the payload. See docs/reference/formats.md#payloads.
     pub(crate) payload_mode: PayloadMode,
+    /// Headers that a full record keeps although their names look like those of credentials.
+    /// See docs/reference/formats.md#credentials-in-headers. Example: `["Token-Count"]`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) keep_headers: Vec<String>,
     /// Request headers. A header is omitted if the message lacks its value.
     /// Example: `{ X-Subject = "{subject}" }`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -177,6 +183,7 @@ impl Default for HttpSettings {
             wrapper: None,
             record: RecordContent::Payload,
             payload_mode: PayloadMode::default(),
+            keep_headers: Vec::new(),
             headers: BTreeMap::new(),
             secret_headers: SecretHeaders::default(),
             signing_secret: SigningSecret::default(),
@@ -304,6 +311,7 @@ impl UrlSettings for HttpSettings {
 
 impl SinkSettings for HttpSettings {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
+        checks.header_names("keep_headers", &self.keep_headers);
         self.is_of_bucket = checks
             .pipeline()
             .is_some_and(|pipeline| bucket_of(&pipeline.stream).is_some());
@@ -353,6 +361,10 @@ impl SinkSettings for HttpSettings {
         if self.record != RecordContent::Full {
             checks.needs_bodies("record", "sink.http.record = \"full\"");
         }
+    }
+
+    fn omits_header(&self, name: &str) -> bool {
+        HeaderFilter::keeping(&self.keep_headers).omits(name)
     }
 
     fn facts(&self, pipeline: &FactsContext<'_>) -> SinkFacts {
@@ -420,6 +432,10 @@ impl SinkSettings for HttpSettings {
 
     fn input(&self, record: &Record) -> Result<SinkInput, Refusal> {
         super::preview::input(self, record)
+    }
+
+    fn syntax_of_text(&self, media_type: Option<&str>) -> Option<&'static str> {
+        self.syntax_of_raw_text(media_type)
     }
 
     fn check_destination<'a>(

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use iceberg::spec::{FormatVersion, PartitionSpecRef, SchemaRef, TableMetadata};
 use iceberg::{TableRequirement, TableUpdate};
+use jetsink_message::record::HeaderFilter;
 use jetsink_sinks_parquet::ParquetEncoder;
 
 use super::error::LayoutError;
@@ -47,7 +48,7 @@ impl Layout {
         let partitioner = Partitioner::new(&spec, &schema, &fields)?;
         Ok(Self {
             encoder: ParquetEncoder::new(fields, &settings.columns, settings.payload_mode)?
-                .without_credentials(&settings.keep_headers),
+                .with_header_filter(HeaderFilter::keeping(&settings.keep_headers)),
             schema,
             spec,
             partitioner,

@@ -9,7 +9,7 @@ use jetsink_delivery::{BoxFuture, Order, Sink};
 use jetsink_diagnostics::{Code, Finding};
 use jetsink_disposition::{PartialOutages, Refusal};
 use jetsink_message::envelope::SourceNames;
-use jetsink_message::record::{PayloadMode, Record};
+use jetsink_message::record::{HeaderFilter, PayloadMode, Record};
 use jetsink_sinks_contract::abilities::{Auditable, Tabular};
 use jetsink_sinks_contract::deletes::DeleteHandling;
 use jetsink_sinks_contract::{
@@ -144,7 +144,7 @@ impl IcebergSettings {
     fn declared_encoder(&self) -> Option<ParquetEncoder> {
         let fields = schema::fields_of_new_table(&self.columns);
         let encoder = ParquetEncoder::new(fields, &self.columns, self.payload_mode).ok()?;
-        Some(encoder.without_credentials(&self.keep_headers))
+        Some(encoder.with_header_filter(HeaderFilter::keeping(&self.keep_headers)))
     }
 }
 
@@ -179,6 +179,10 @@ impl SinkSettings for IcebergSettings {
                  sink.iceberg.columns",
             );
         }
+    }
+
+    fn omits_header(&self, name: &str) -> bool {
+        HeaderFilter::keeping(&self.keep_headers).omits(name)
     }
 
     fn facts(&self, _pipeline: &FactsContext<'_>) -> SinkFacts {

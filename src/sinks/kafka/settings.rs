@@ -9,7 +9,7 @@ use jetsink_base::value::{ByteSize, Checks, Password, SecretText};
 use jetsink_delivery::{BoxFuture, Sink};
 use jetsink_disposition::{PartialOutages, Refusal};
 use jetsink_message::envelope::SourceNames;
-use jetsink_message::record::{BrokerRecord, FieldPath, Record, Template};
+use jetsink_message::record::{BrokerRecord, FieldPath, HeaderFilter, Record, Template};
 use jetsink_sinks_contract::abilities::Overwriting;
 use jetsink_sinks_contract::deletes::{BucketDeletes, DeleteHandling};
 use jetsink_sinks_contract::facts::names_in_use;
@@ -370,6 +370,10 @@ impl SinkSettings for KafkaSettings {
         checks.header_names("keep_headers", &self.keep_headers);
         self.check_transactions(checks);
         self.properties.check(self.transactional, checks);
+    }
+
+    fn omits_header(&self, name: &str) -> bool {
+        HeaderFilter::keeping(&self.keep_headers).omits(name)
     }
 
     fn facts(&self, pipeline: &FactsContext<'_>) -> SinkFacts {

@@ -10,7 +10,7 @@ use jetsink_delivery::{BoxFuture, Sink};
 use jetsink_diagnostics::{Code, Finding};
 use jetsink_disposition::{PartialOutages, Refusal};
 use jetsink_message::envelope::SourceNames;
-use jetsink_message::record::{BrokerRecord, Record, Template};
+use jetsink_message::record::{BrokerRecord, HeaderFilter, Record, Template};
 use jetsink_sinks_contract::abilities::Overwriting;
 use jetsink_sinks_contract::deletes::{BucketDeletes, DeleteHandling};
 use jetsink_sinks_contract::facts::names_in_use;
@@ -325,6 +325,10 @@ impl SinkSettings for MqttSettings {
             checks.warn("sink.mqtt.delete_retained has no effect without sink.mqtt.retain = true");
         }
         checks.needs_bodies("url", "another sink.type");
+    }
+
+    fn omits_header(&self, name: &str) -> bool {
+        HeaderFilter::keeping(&self.keep_headers).omits(name)
     }
 
     fn facts(&self, pipeline: &FactsContext<'_>) -> SinkFacts {

@@ -7,7 +7,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use jetsink_disposition::Refusal;
 use jetsink_message::record::{
-    BYTES_PER_RECORD, PayloadMode, Record, RecordContent, RecordEncoder,
+    BYTES_PER_RECORD, HeaderFilter, PayloadMode, Record, RecordContent, RecordEncoder,
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -46,7 +46,7 @@ impl Format {
 
 /// How a sink encodes its objects.
 pub(super) enum Encoding {
-    Lines(Format, RecordContent, PayloadMode),
+    Lines(Format, RecordContent, PayloadMode, HeaderFilter),
     Parquet(Arc<ObjectEncoder>),
 }
 
@@ -55,7 +55,13 @@ impl Encoding {
         match settings.format {
             Format::Parquet => Self::Parquet(Arc::new(ObjectEncoder::new(settings))),
             format @ (Format::Ndjson | Format::NdjsonGzip | Format::NdjsonZstd) => {
-                Self::Lines(format, settings.record, settings.payload_mode)
+                let header_filter = HeaderFilter::of_archive(&settings.keep_headers);
+                Self::Lines(
+                    format,
+                    settings.record,
+                    settings.payload_mode,
+                    header_filter,
+                )
             }
         }
     }
@@ -64,13 +70,16 @@ impl Encoding {
     pub(super) fn object<'a>(&self, messages: impl Iterator<Item = &'a Record>) -> Object {
         match self {
             Self::Parquet(encoder) => Object::Columns(Box::new(Columns::new(encoder))),
-            Self::Lines(format, record, payload_mode) => {
+            Self::Lines(format, record, payload_mode, header_filter) => {
                 let bytes = messages
                     .map(|message| message.weight() + BYTES_PER_RECORD)
                     .sum();
                 Object::Lines {
                     lines: Vec::with_capacity(bytes),
-                    encoder: Box::new(RecordEncoder::for_archive(*record, *payload_mode)),
+                    encoder: Box::new(
+                        RecordEncoder::for_archive(*record, *payload_mode)
+                            .with_header_filter(header_filter.clone()),
+                    ),
                     format: *format,
                 }
             }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use jetsink_disposition::Refusal;
-use jetsink_message::record::Record;
+use jetsink_message::record::{HeaderFilter, Record};
 use jetsink_sinks_contract::RowValue;
 use jetsink_sinks_parquet::{
     BUILTIN_COLUMNS, ParquetEncoder, ParquetField, ParquetRow, RowGroup, builtin_fields,
@@ -31,7 +31,8 @@ impl ObjectEncoder {
         }
         let value_positions = BUILTIN_COLUMNS.len()..fields.len();
         fields.extend(declared_fields(&declared));
-        let mut encoder = ParquetEncoder::for_own_schema(fields, &declared, settings.payload_mode);
+        let mut encoder = ParquetEncoder::for_own_schema(fields, &declared, settings.payload_mode)
+            .with_header_filter(HeaderFilter::of_archive(&settings.keep_headers));
         encoder.leave_null(value_positions);
         Self {
             encoder,

@@ -14,7 +14,7 @@ use jetsink_delivery::{BoxFuture, Order, Sink};
 use jetsink_disposition::{Fault, PartialOutages, Refusal};
 use jetsink_jetstream::preflight::DestinationHistory;
 use jetsink_message::envelope::SourceNames;
-use jetsink_message::record::{PayloadMode, Record, RecordContent};
+use jetsink_message::record::{HeaderFilter, PayloadMode, Record, RecordContent};
 use jetsink_sinks_contract::abilities::{Auditable, FileOutput, Tabular};
 use jetsink_sinks_contract::archive::{self, ArchiveReader};
 use jetsink_sinks_contract::deletes::DeleteHandling;
@@ -110,6 +110,10 @@ pub struct ObjectStoreSettings {
     /// How a full record holds the payload. See docs/reference/formats.md#payloads. Parquet stores
     /// each payload unchanged; there, only `json_only` has an effect: it rejects payloads that are not JSON.
     pub(crate) payload_mode: PayloadMode,
+    /// Headers to store although they give access, such as `Authorization` and `Cookie`.
+    /// See docs/reference/formats.md#credentials-in-headers. Example: `["Cookie"]`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) keep_headers: Vec<String>,
     /// Additional columns of Parquet objects: a field path or expression, or a table with `from`
     /// and options. See docs/guides/object-storage.md#typed-columns.
     /// Example: `{ total = { from = "payload.order.total", type = "decimal(12,2)" } }`.
@@ -137,6 +141,7 @@ impl Default for ObjectStoreSettings {
             proxy: None,
             tls: TlsFiles::default(),
             payload_mode: PayloadMode::default(),
+            keep_headers: Vec::new(),
             columns: BTreeMap::new(),
             column_order: Vec::new(),
         }
@@ -374,6 +379,7 @@ impl UrlSettings for ObjectStoreSettings {
 
 impl SinkSettings for ObjectStoreSettings {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
+        checks.header_names("keep_headers", &self.keep_headers);
         if let Some(directory) = &mut self.directory {
             checks.path(
                 "directory",
@@ -400,6 +406,10 @@ impl SinkSettings for ObjectStoreSettings {
         self.check_record(checks);
         self.partition.check(checks);
         self.warn_of_hidden_columns(checks);
+    }
+
+    fn omits_header(&self, name: &str) -> bool {
+        HeaderFilter::of_archive(&self.keep_headers).omits(name)
     }
 
     fn facts(&self, pipeline: &FactsContext<'_>) -> SinkFacts {

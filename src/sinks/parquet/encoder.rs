@@ -164,9 +164,9 @@ impl ParquetEncoder {
         }
     }
 
-    /// For a table, which is no archive: leaves out the credential headers that are not `kept`.
-    pub fn without_credentials(mut self, kept: &[String]) -> Self {
-        self.header_filter = HeaderFilter::keeping(kept);
+    /// Chooses the headers in the column `headers`, and in each that reads all headers.
+    pub fn with_header_filter(mut self, filter: HeaderFilter) -> Self {
+        self.header_filter = filter;
         self.declared.filter_headers(self.header_filter.clone());
         self
     }

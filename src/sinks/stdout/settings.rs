@@ -6,7 +6,7 @@ use jetsink_base::value::Checks;
 use jetsink_delivery::{BoxFuture, Sink};
 use jetsink_disposition::{PartialOutages, Refusal};
 use jetsink_message::envelope::SourceNames;
-use jetsink_message::record::{PayloadMode, Record, RecordContent, RecordEncoder};
+use jetsink_message::record::{HeaderFilter, PayloadMode, Record, RecordContent, RecordEncoder};
 use jetsink_sinks_contract::deletes::DeleteHandling;
 use jetsink_sinks_contract::{
     Abilities, DeliveryNeeds, DestinationKind, FactsContext, KeyOrder, LateWrite, OpenError,
@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use super::StdoutSink;
 
 /// Writes each message to standard output.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct StdoutSettings {
     /// What is written for a message: the `full` record with subject, headers and payload, only the
@@ -26,13 +26,29 @@ pub struct StdoutSettings {
     pub(crate) record: RecordContent,
     /// How a full record holds the payload. See docs/reference/formats.md#payloads.
     pub(crate) payload_mode: PayloadMode,
+    /// Headers that a full record keeps although their names look like those of credentials.
+    /// See docs/reference/formats.md#credentials-in-headers. Example: `["Token-Count"]`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) keep_headers: Vec<String>,
+}
+
+impl StdoutSettings {
+    pub(crate) fn encoder(&self) -> RecordEncoder {
+        RecordEncoder::new(self.record, self.payload_mode)
+            .with_header_filter(HeaderFilter::keeping(&self.keep_headers))
+    }
 }
 
 impl SinkSettings for StdoutSettings {
     fn check_values(&mut self, checks: &mut Checks<'_>) {
+        checks.header_names("keep_headers", &self.keep_headers);
         if self.record != RecordContent::Full {
             checks.needs_bodies("record", "record = \"full\"");
         }
+    }
+
+    fn omits_header(&self, name: &str) -> bool {
+        self.record != RecordContent::Full || HeaderFilter::keeping(&self.keep_headers).omits(name)
     }
 
     fn facts(&self, _pipeline: &FactsContext<'_>) -> SinkFacts {
@@ -67,7 +83,7 @@ impl SinkSettings for StdoutSettings {
 
     fn input(&self, record: &Record) -> Result<SinkInput, Refusal> {
         let mut line = Vec::new();
-        RecordEncoder::new(self.record, self.payload_mode).write_record(record, &mut line)?;
+        self.encoder().write_record(record, &mut line)?;
         let mut input = SinkInput::default();
         input.add("record", line);
         Ok(input)
@@ -77,7 +93,7 @@ impl SinkSettings for StdoutSettings {
         &'a self,
         _source: &'a Arc<SourceNames>,
     ) -> BoxFuture<'a, Result<Arc<dyn Sink>, OpenError>> {
-        let opened = StdoutSink::new(*self);
+        let opened = StdoutSink::new(self.clone());
         Box::pin(async move {
             opened
                 .map(|sink| Arc::new(sink) as _)

@@ -47,6 +47,7 @@ async fn stdout_conforms() {
         let settings = StdoutSettings {
             record: RecordContent::Full,
             payload_mode: PayloadMode::JsonOnly,
+            ..StdoutSettings::default()
         };
         let sequences = |text: String| {
             let sequence = |line| {

@@ -100,7 +100,7 @@ impl Writer for LineWriter<'_> {
 
     fn begin(&self, _messages: &[&Record]) -> Self::Request {
         let settings = &self.sink.settings;
-        let encoder = RecordEncoder::new(settings.record, settings.payload_mode);
+        let encoder = settings.encoder();
         (encoder, Lines::default())
     }
 

@@ -16,7 +16,7 @@ use jetsink_base::value::{Checks, Url};
 use jetsink_delivery::{BacklogStrategy, BoxFuture, Sink};
 use jetsink_disposition::{Fault, PartialOutages, Refusal};
 use jetsink_message::envelope::SourceNames;
-use jetsink_message::record::{Record, has_path_in_braces};
+use jetsink_message::record::{HeaderFilter, Record, has_path_in_braces};
 use jetsink_sinks_contract::abilities::{Auditable, Tabular};
 use jetsink_sinks_contract::deletes::{BucketDeletes, DeleteHandling};
 use jetsink_sinks_contract::facts::names_in_use;
@@ -242,6 +242,10 @@ impl<S: SqlSettings + Clone> SinkSettings for Sql<S> {
         self.table_mut().check(checks);
         let grammar = self.dialect().ledger.map(|ledger| ledger.grammar);
         self.table().check_ledger(grammar, checks);
+    }
+
+    fn omits_header(&self, name: &str) -> bool {
+        HeaderFilter::keeping(&self.0.table().mapping.keep_headers).omits(name)
     }
 
     fn facts(&self, pipeline: &FactsContext<'_>) -> SinkFacts {

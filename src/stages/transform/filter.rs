@@ -58,6 +58,7 @@ impl WhereFilter {
             return Ok(passes);
         }
         let weight = self.sampler.weight(record.stream_sequence);
+        let weight = weight.filter(|_| trace.counts);
         if let Some(weight) = weight {
             self.path_counters.examine(record, None, weight);
         }
@@ -70,7 +71,8 @@ impl WhereFilter {
             Err(
                 failure @ (Failure::Missing(_) | Failure::NoSuchField(_) | Failure::NoSuchMember),
             ) => {
-                self.messages_lacking_field.fetch_add(1, Ordering::Relaxed);
+                self.messages_lacking_field
+                    .fetch_add(trace.counts.into(), Ordering::Relaxed);
                 trace.note("where", &self.condition, format_args!("false: {failure}"));
                 Ok(false)
             }

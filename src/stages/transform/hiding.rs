@@ -1,4 +1,5 @@
-//! What each transform rule keeps out of the sink, as plain data that a durable can record.
+//! What each transform rule keeps out of the sink, as plain data that a durable can record. That is
+//! more than what the rule evidently hides (`hidden.rs`), since any replacement may hide a value.
 
 use jetsink_base::subject::SubjectPattern;
 use jetsink_base::text::{digested_name, names_match};
@@ -6,9 +7,7 @@ use jetsink_message::expression::Expression;
 use jetsink_message::record::PathStep;
 use serde::{Deserialize, Serialize};
 
-use super::settings::{
-    FieldAssignment, Redaction, RedactionMethod, RuleSettings, TransformSettings,
-};
+use super::settings::{FieldAssignment, RuleSettings, TransformSettings};
 use super::target::EditTarget;
 
 /// The values that one rule hides. The rule's expressions are left out, since they can have secrets.
@@ -37,6 +36,9 @@ pub(crate) struct HidingRule {
     /// The paths that such a `payload` reads.
     #[serde(skip)]
     selected: Vec<String>,
+    /// What the rule evidently hides.
+    #[serde(skip)]
+    pub(crate) hidden: Vec<HiddenValue>,
     /// The rule skips every message.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     skips: bool,
@@ -52,6 +54,12 @@ pub enum HiddenValue {
     UnlistedFields,
 }
 
+impl HiddenValue {
+    pub(crate) fn is_in_payload(&self) -> bool {
+        !matches!(self, Self::Path(path) if path.starts_with("headers"))
+    }
+}
+
 impl TransformSettings {
     /// The rules in their order. Empty if no rule hides anything.
     pub(crate) fn hiding_rules(&self) -> Vec<HidingRule> {
@@ -60,7 +68,7 @@ impl TransformSettings {
         let rules = self.rules.iter().filter(stores_or_decides);
         let rules: Vec<_> = rules.map(HidingRule::of).collect();
         let hides = |rule: &HidingRule| {
-            rule.skips || rule.hidden().next().is_some() || !rule.converted.is_empty()
+            rule.skips || rule.recorded().next().is_some() || !rule.converted.is_empty()
         };
         if rules.iter().any(hides) {
             rules
@@ -68,34 +76,6 @@ impl TransformSettings {
             Vec::new()
         }
     }
-
-    /// The subjects of the rules that have `hash`, `mask` or `remove`.
-    pub(crate) fn redacted_subjects(&self) -> impl Iterator<Item = &SubjectPattern> {
-        let rules = self.rules.iter();
-        let redacting = rules.filter(|rule| hiding_redactions(rule).next().is_some());
-        redacting.map(|rule| &rule.subject)
-    }
-}
-
-impl RuleSettings {
-    /// Whether the redaction removes a field that `set` has copied to another name.
-    pub(super) fn completes_rename(&self, redaction: &Redaction) -> bool {
-        let renames = self
-            .set
-            .iter()
-            .filter(|assignment| self.renames(assignment));
-        let mut renamed = renames
-            .filter_map(|assignment| assignment.value.as_path())
-            .filter_map(|path| EditTarget::parse(&path.to_string()).ok());
-        redaction.method == RedactionMethod::Remove
-            && renamed.any(|source| source == redaction.target)
-    }
-}
-
-/// The redactions of a rule, without a `remove` that only completes a rename.
-fn hiding_redactions(rule: &RuleSettings) -> impl Iterator<Item = &Redaction> {
-    let redactions = rule.redactions.iter();
-    redactions.filter(|redaction| !rule.completes_rename(redaction))
 }
 
 impl HidingRule {
@@ -106,7 +86,9 @@ impl HidingRule {
         let (conversions, replacements): (Vec<_>, Vec<_>) = replacements
             .into_iter()
             .partition(|field| field.value.only_converts());
-        let paths = hiding_redactions(rule).map(|redaction| redaction.path.clone());
+        let paths = rule
+            .hiding_redactions()
+            .map(|redaction| redaction.path.clone());
         let only = rule.only.iter().flat_map(|only| {
             let assigned = rule.set.iter().map(path_of_field);
             only.paths.iter().cloned().chain(assigned)
@@ -125,6 +107,7 @@ impl HidingRule {
             only: only.collect(),
             selects: selection.is_some(),
             selected: selected.map(ToString::to_string).collect(),
+            hidden: rule.hidden_values().collect(),
             skips: rule.skips_all(),
         }
     }
@@ -140,25 +123,18 @@ impl HidingRule {
             only: Vec::new(),
             selects: false,
             selected: Vec::new(),
+            hidden: Vec::new(),
             skips: false,
         }
     }
 
-    pub(crate) fn hidden(&self) -> impl Iterator<Item = HiddenValue> {
+    pub(crate) fn recorded(&self) -> impl Iterator<Item = HiddenValue> {
         let paths = self.paths.iter().cloned().map(HiddenValue::Path);
         let originals = self.replaced.iter().cloned().map(HiddenValue::Original);
         let unlisted = self
             .keeps_some_fields()
             .then_some(HiddenValue::UnlistedFields);
         paths.chain(originals).chain(unlisted)
-    }
-
-    /// The values of the payload that the rule evidently hides. An expression can also be a mere
-    /// reshaping, so `payload` and most uses of `set` do not count.
-    pub(crate) fn hidden_in_payload(&self) -> impl Iterator<Item = HiddenValue> {
-        let paths = self.paths.iter().filter(|path| path.starts_with("payload"));
-        let unlisted = (!self.only.is_empty()).then_some(HiddenValue::UnlistedFields);
-        paths.cloned().map(HiddenValue::Path).chain(unlisted)
     }
 
     pub(crate) fn hides(&self, value: &HiddenValue) -> bool {
@@ -225,7 +201,7 @@ fn reads_whole_payload(expression: &Expression) -> bool {
     paths.any(|path| path.payload_steps().is_none_or(<[_]>::is_empty))
 }
 
-fn reads_own_field(assignment: &FieldAssignment) -> bool {
+pub(super) fn reads_own_field(assignment: &FieldAssignment) -> bool {
     let names = assignment.names.iter().cloned();
     let own: Vec<_> = names.map(PathStep::Field).collect();
     let outline = assignment.outline();
@@ -233,7 +209,7 @@ fn reads_own_field(assignment: &FieldAssignment) -> bool {
     paths.any(|path| path.payload_steps() == Some(own.as_slice()))
 }
 
-fn path_of_field(assignment: &FieldAssignment) -> String {
+pub(super) fn path_of_field(assignment: &FieldAssignment) -> String {
     let mut path = "payload".to_owned();
     for name in &assignment.names {
         let is_plain = |sign: char| sign.is_ascii_alphanumeric() || sign == '_';

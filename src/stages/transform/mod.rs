@@ -4,6 +4,7 @@
 //!
 //! Rejections quote keys and paths of the configuration, but nothing from a message.
 
+mod bypass;
 mod changes;
 mod counters;
 mod declared;
@@ -13,6 +14,7 @@ mod filter;
 mod filter_hash;
 mod hash;
 mod headers;
+mod hidden;
 mod hiding;
 mod masking;
 mod outline;
@@ -21,6 +23,7 @@ mod selection;
 mod settings;
 mod spellings;
 mod target;
+mod texts;
 mod trace;
 
 use std::borrow::Cow;
@@ -34,6 +37,7 @@ pub use self::filter::WHERE_KEY;
 use self::filter::WhereFilter;
 use self::hash::HashKey;
 pub use self::hash::HashKeyError;
+pub(crate) use self::hidden::RuleScope;
 pub use self::hiding::HiddenValue;
 pub(super) use self::hiding::HidingRule;
 pub(crate) use self::outline::BodySchema;
@@ -89,7 +93,8 @@ impl Transform {
         let needs_kept_source = settings.needs_kept_source();
         let hash_key = settings.needed_key().map(HashKey::read).transpose()?;
         let rules = settings.rules.into_iter().enumerate();
-        let rules = rules.map(|(index, rule)| TransformRule::open(index, rule));
+        let accepted = &settings.accepted_bypasses;
+        let rules = rules.map(|(index, rule)| TransformRule::open(index, rule, accepted));
         let rules = rules.collect::<Result<Vec<_>, _>>()?;
         let filter = settings.filter.map(WhereFilter::new);
         Ok(Self {
@@ -121,13 +126,47 @@ impl Transform {
         record: &Record,
         metadata: &SharedMetadata,
     ) -> Result<Effect, Box<Rejection>> {
+        self.apply_traced(record, metadata, &mut StepTrace::off())
+    }
+
+    /// As [`apply`](Self::apply), but the message is not counted.
+    pub(super) fn rehearse(
+        &self,
+        _passed: &Permitted,
+        record: &Record,
+        metadata: &SharedMetadata,
+    ) -> Result<Effect, Box<Rejection>> {
+        self.apply_traced(record, metadata, &mut StepTrace::uncounted())
+    }
+
+    fn apply_traced(
+        &self,
+        record: &Record,
+        metadata: &SharedMetadata,
+        trace: &mut StepTrace,
+    ) -> Result<Effect, Box<Rejection>> {
         for rule in self.candidates(record) {
             let record = with_metadata(record, metadata);
-            if let Some(outcome) = rule.apply(record, &self.context, &mut StepTrace::off()) {
+            if let Some(outcome) = rule.apply(record, &self.context, trace) {
                 return outcome;
             }
         }
-        self.apply_without_rule(record, metadata, &mut StepTrace::off())
+        self.apply_without_rule(record, metadata, trace)
+    }
+
+    pub(super) fn has_rule_for(&self, record: &Record, metadata: &SharedMetadata) -> bool {
+        let record = with_metadata(record, metadata);
+        let mut rules = self.candidates(&record);
+        rules.any(|rule| rule.takes(&record))
+    }
+
+    pub(super) fn can_bypass_masks(&self) -> bool {
+        self.rules.iter().any(TransformRule::can_bypass_masks)
+    }
+
+    pub(super) fn may_bypass_masks(&self, record: &Record) -> bool {
+        let mut rules = self.candidates(record);
+        rules.any(|rule| rule.may_bypass_masks(record))
     }
 
     /// Applies `where` to a message that matches no rule.
@@ -169,7 +208,7 @@ impl Transform {
 
     /// Whether a rule can hide values in the body of this message.
     pub(super) fn hides_in_body(&self, envelope: &Envelope) -> bool {
-        self.candidates(envelope).any(TransformRule::hides_in_body)
+        self.candidates(envelope).any(|rule| rule.hides_in_body)
     }
 
     /// Returns how often each condition and field path has matched.

@@ -4,7 +4,7 @@
 //! Protobuf, each outline is paired with the schema of the body that the expression sees, since
 //! earlier steps of the rule can change the body.
 
-use jetsink_message::expression::{Operand, Outline};
+use jetsink_message::expression::{Expression, Outline};
 use jetsink_message::proposal::declared::Declared;
 use jetsink_message::record::{PathStep, ValueType};
 
@@ -84,18 +84,14 @@ impl TransformSettings {
             .filter(|rule| rule.subject.matches(subject));
         // The search ends at a rule that keeps the header, or that takes all remaining messages.
         let last = rules.find(|rule| !discards(rule) || rule.when.is_none());
-        let expressions = self
-            .outlines()
-            .into_iter()
-            .flat_map(|rule| rule.expressions);
-        let outlines = expressions.map(|(_, outline, _)| outline);
-        let mut reads = outlines
-            .chain(self.filter_outline())
-            .flat_map(|outline| outline.reads);
-        last.is_some_and(discards)
-            && !reads.any(
-                |read| matches!(read.operand, Operand::Message(path) if path.reads_header(name)),
-            )
+        last.is_some_and(discards) && !self.reads_header(name)
+    }
+
+    /// Whether an expression reads the header.
+    pub fn reads_header(&self, name: &str) -> bool {
+        let expressions = self.rules.iter().flat_map(RuleSettings::expressions);
+        let mut paths = expressions.chain(&self.filter).flat_map(Expression::paths);
+        paths.any(|path| path.reads_header(name))
     }
 
     /// Returns the outline of `transform.where`, if that is set.

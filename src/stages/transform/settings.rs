@@ -2,10 +2,11 @@
 //!
 //! The `…Table` types are the TOML as it is written. Their `read` methods report mistakes to
 //! `Checks`, and return the `…Settings` types. A parameter `rule` is a rule's configuration path,
-//! such as `rules[0]`. To *redact* or *hide* a value is to apply `hash`, `mask` or `remove` to it.
+//! such as `rules[0]`. To *redact* a value is to apply `hash`, `mask` or `remove` to it.
 
 use std::collections::BTreeMap;
 
+use jetsink_base::reason::ReasonCode;
 use jetsink_base::secret::{SecretSource, written_credentials};
 use jetsink_base::secret_setting;
 use jetsink_base::subject::SubjectPattern;
@@ -149,6 +150,8 @@ pub struct TransformSettings {
     pub replica_events: ReplicaEvents,
     /// What the sink needs of a delete whose row the filters exclude. `None`: all of it.
     pub key_of_deletes: Option<Vec<FieldPath>>,
+    /// The hidden paths that `consumer.accept` permits to get past their masks.
+    pub(super) accepted_bypasses: Vec<String>,
 }
 
 /// One validated rule. [`RuleTable`] describes the fields.
@@ -166,15 +169,6 @@ pub(super) struct RuleSettings {
     pub(super) set_headers: Vec<HeaderAssignment>,
     /// No two of them overlap, so their order does not matter.
     pub(super) redactions: Vec<Redaction>,
-}
-
-/// The paths that a later rule hides, and that the rule in front of it does not. Each rule is given
-/// by its index and its subject.
-#[derive(Debug)]
-pub struct SkippedMasks<'a> {
-    pub first: (usize, &'a SubjectPattern),
-    pub later: (usize, &'a SubjectPattern),
-    pub paths: Vec<&'a str>,
 }
 
 /// One entry of `set`.
@@ -256,6 +250,7 @@ impl TransformTable {
             allow_skip_loss: self.allow_skip_loss,
             replica_events: ReplicaEvents::default(),
             key_of_deletes: None,
+            accepted_bypasses: Vec::new(),
         };
         if settings.hashes() && settings.hash_key.is_none() {
             checks.refuse_together(
@@ -452,24 +447,7 @@ impl RuleSettings {
         })
     }
 
-    /// The paths that `wider` hides, and that this rule stores.
-    fn exposed_paths<'a>(&self, wider: &'a Self) -> Vec<&'a str> {
-        let is_exposed = |hidden: &&Redaction| {
-            // After another `payload`, the same value has another path.
-            let is_comparable =
-                self.payload == wider.payload || matches!(hidden.target, EditTarget::Header(_));
-            is_comparable
-                && (self.only.as_ref()).is_none_or(|only| only.can_keep(&hidden.target))
-                && !self
-                    .redactions
-                    .iter()
-                    .any(|redaction| redaction.target.covers(&hidden.target))
-        };
-        let exposed = wider.redactions.iter().filter(is_exposed);
-        exposed.map(|redaction| redaction.path.as_str()).collect()
-    }
-
-    fn has_steps(&self) -> bool {
+    pub(super) fn has_steps(&self) -> bool {
         self.decode.is_some()
             || self.keep.is_some()
             || self.payload.is_some()
@@ -497,6 +475,13 @@ impl TransformSettings {
         credentials.collect()
     }
 
+    /// Takes over the entries `mask_bypassed:PATH` of `consumer.accept`.
+    pub fn accept_bypasses(&mut self, entries: &[String]) {
+        let entries = entries.iter().filter_map(|entry| entry.split_once(':'));
+        let own = entries.filter(|(name, _)| *name == ReasonCode::MaskBypassed.as_str());
+        self.accepted_bypasses = own.map(|(_, path)| path.to_owned()).collect();
+    }
+
     pub const fn is_off(&self) -> bool {
         self.rules.is_empty() && self.filter.is_none()
     }
@@ -510,29 +495,6 @@ impl TransformSettings {
         self.rules
             .get(index)
             .is_some_and(|rule| rule.when.is_some())
-    }
-
-    /// The rules that store values which a later rule for overlapping subjects hides. It is easy to
-    /// forget that only the first matching rule applies. A rule without steps is a written exemption.
-    pub fn skipped_masks(&self) -> Vec<SkippedMasks<'_>> {
-        let rules = self.rules.iter().enumerate();
-        let mut skipped = Vec::new();
-        for (index, rule) in rules.clone() {
-            if rule.skips_all() || !rule.has_steps() {
-                continue;
-            }
-            for (later_index, later) in rules.clone().skip(index + 1) {
-                let paths = rule.exposed_paths(later);
-                if later.subject.overlaps(&rule.subject) && !paths.is_empty() {
-                    skipped.push(SkippedMasks {
-                        first: (index, &rule.subject),
-                        later: (later_index, &later.subject),
-                        paths,
-                    });
-                }
-            }
-        }
-        skipped
     }
 
     /// Reads the key of `hash`, and returns a warning if it has white space around it. jetsink

@@ -82,6 +82,22 @@ impl EditTarget {
         }
     }
 
+    /// The steps that lead from the value at `source` to this target. They are empty if the value
+    /// lies at or within the target. `None` if it cannot have a part of the target.
+    pub(super) fn rest_below(&self, source: &[EditStep]) -> Option<&[EditStep]> {
+        let Self::Body(steps) = self else {
+            return None;
+        };
+        if self.covers(&Self::Body(source.to_vec())) {
+            return Some(&[]);
+        }
+        let fixed = steps.iter().take_while(|step| !step.is_at_any_depth());
+        let mut pairs = fixed.zip(source);
+        let shared = pairs.clone().count();
+        let meets = pairs.all(|(one, other)| one.includes(other) || other.includes(one));
+        steps.get(shared..).filter(|_| meets)
+    }
+
     /// This target with `~` before each name.
     pub(super) fn in_any_case(&self) -> Self {
         match self {

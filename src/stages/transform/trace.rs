@@ -28,15 +28,33 @@ pub struct StepReport {
 }
 
 /// Collects the reports of the steps. A trace that is off, as in the daemon, formats nothing.
-pub(super) struct StepTrace(Option<Vec<StepReport>>);
+pub(super) struct StepTrace {
+    steps: Option<Vec<StepReport>>,
+    /// Whether the message is counted, for warnings and metrics.
+    pub(super) counts: bool,
+}
 
 impl StepTrace {
     pub(super) const fn on() -> Self {
-        Self(Some(Vec::new()))
+        Self {
+            steps: Some(Vec::new()),
+            counts: true,
+        }
     }
 
     pub(super) const fn off() -> Self {
-        Self(None)
+        Self {
+            steps: None,
+            counts: true,
+        }
+    }
+
+    /// For a message that will pass the rules again.
+    pub(super) const fn uncounted() -> Self {
+        Self {
+            steps: None,
+            counts: false,
+        }
     }
 
     pub(super) fn note(
@@ -45,7 +63,7 @@ impl StepTrace {
         asked: impl fmt::Display,
         result: impl fmt::Display,
     ) {
-        if let Some(steps) = &mut self.0 {
+        if let Some(steps) = &mut self.steps {
             steps.push(StepReport {
                 step,
                 asked: asked.to_string(),
@@ -55,6 +73,6 @@ impl StepTrace {
     }
 
     pub(super) fn into_steps(self) -> Vec<StepReport> {
-        self.0.unwrap_or_default()
+        self.steps.unwrap_or_default()
     }
 }

@@ -23,6 +23,15 @@ pub struct RuleContext {
 }
 
 impl RuleContext {
+    /// Whether a setting of the sink names this header.
+    pub fn names_header(&self, name: &str) -> bool {
+        let mut paths = self
+            .sink_values
+            .iter()
+            .flat_map(|(_, outline)| outline.paths());
+        paths.any(|path| path.names_header(name))
+    }
+
     /// Notes that the sink finds the column of each field itself.
     pub const fn note_all_fields_stored(&mut self) {
         self.has_table = false;

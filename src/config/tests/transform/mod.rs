@@ -1,5 +1,6 @@
 //! The transform, from its configuration to what a sink gets.
 
+mod bypasses;
 mod deletes;
 mod filter;
 mod letter_case;
@@ -299,8 +300,13 @@ fn a_narrow_rule_with_steps_skips_the_masks_of_a_wider_one() {
         let transform = load(&rules).unwrap().settings.gate.transform;
         let skipped = transform.skipped_masks().into_iter();
         skipped
-            .map(|masks| masks.paths.join(" "))
-            .collect::<String>()
+            .flat_map(|masks| masks.values)
+            .map(|value| match value {
+                HiddenValue::Path(path) | HiddenValue::Original(path) => path,
+                HiddenValue::UnlistedFields => "only".to_owned(),
+            })
+            .collect::<Vec<_>>()
+            .join(" ")
     };
     assert_eq!(skipped("keep = 'true'"), "payload.user.email headers.Token");
     assert_eq!(skipped("payload = 'payload.a'"), "headers.Token");

@@ -12,6 +12,7 @@ use cel::common::ast::{
 };
 
 use super::error::{ExpressionError, Mistake, Position};
+use super::flow::OBSCURING_FUNCTIONS;
 use super::hyphens::hyphenated_paths;
 use super::item::ItemPath;
 use super::meter::steps_of_bytes;
@@ -60,6 +61,7 @@ fn compile_as_written(text: &str, dialect: Dialect) -> Compiled<Program> {
         steps: 0,
         depth: 0,
         is_heavy: false,
+        obscures: false,
         outline: Outline::default(),
         is_in_branch: false,
     };
@@ -67,6 +69,7 @@ fn compile_as_written(text: &str, dialect: Dialect) -> Compiled<Program> {
         tree: compiler.node(&syntax)?,
         variables: compiler.variables,
         is_heavy: compiler.is_heavy,
+        obscures: compiler.obscures,
         outline: compiler.outline,
     })
 }
@@ -81,6 +84,7 @@ struct Compiler<'tree> {
     /// The nodes around the present one. The parser does not count those of `&&` and of macros.
     depth: u16,
     is_heavy: bool,
+    obscures: bool,
     outline: Outline,
     /// Within a branch of `?:`, or within a default.
     is_in_branch: bool,
@@ -317,6 +321,7 @@ impl<'tree> Compiler<'tree> {
         };
         self.outline.doubts.extend(doubt_of_call(&name, &written));
         self.is_heavy |= function.is_heavy;
+        self.obscures |= OBSCURING_FUNCTIONS.contains(&function.name);
         Ok(Node::Call {
             function,
             arguments,

@@ -72,12 +72,13 @@ impl Compiler<'_> {
             steps: self.steps,
             depth: self.depth,
             is_heavy: self.is_heavy,
+            obscures: self.obscures,
             is_in_branch: self.is_in_branch,
         };
         let value = inner.node(&syntax)?;
         let path = inner.scope.path(&syntax).map(|path| path.text);
         (self.variables, self.outline) = (inner.variables, inner.outline);
-        (self.steps, self.is_heavy) = (inner.steps, inner.is_heavy);
+        (self.steps, self.is_heavy, self.obscures) = (inner.steps, inner.is_heavy, inner.obscures);
         Ok(Insertion {
             value,
             path,

@@ -117,3 +117,39 @@ fn a_mask_that_the_messages_never_reach_is_harmless() {
     let reach = ReachableSubjects::new(None, &["*.eu".to_owned()], false);
     assert_eq!(harms(&settings, Some(&reach)).len(), 1);
 }
+
+#[test]
+fn placeholders_of_a_transform_are_refused_where_their_values_could_become_syntax() {
+    let text = "payload = '\"to=ops&text={payload.text}\"'";
+    let html = format!("{text}, set_headers.Content-Type = '\"text/html\"'");
+    let raw = |media_type: &str| format!("record = 'raw', headers.Content-Type = '{media_type}'");
+    for (keys, steps, expected) in [
+        (raw("application/x-www-form-urlencoded"), text, true),
+        (raw("text/xml"), text, true),
+        (raw("application/json"), text, true),
+        ("record = 'raw'".to_owned(), &html, true),
+        ("record = 'raw', batch = 'ndjson'".to_owned(), text, true),
+        ("record = 'raw'".to_owned(), text, false),
+        (raw("text/plain"), text, false),
+        (
+            "record = 'payload', batch = 'ndjson'".to_owned(),
+            text,
+            false,
+        ),
+        (raw("text/xml"), "payload = 'payload.xml'", false),
+        (
+            raw("text/xml"),
+            "payload = '\"<a>{stream_sequence + 1}</a>\"'",
+            false,
+        ),
+        (
+            raw("application/json"),
+            "payload = '{\"a\": \"{payload.text}\"}'",
+            false,
+        ),
+    ] {
+        let sink = format!("http = {{ url = 'http://127.0.0.1:1', {keys} }}");
+        let rule = format!("transform.rules = [{{ {steps} }}]");
+        assert_eq!(is_refused(&sink, &rule), expected, "{keys} {steps}");
+    }
+}

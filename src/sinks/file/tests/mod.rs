@@ -63,6 +63,7 @@ pub(super) fn try_open_as(
         record: settings.record,
         payload_mode: settings.payload_mode,
         partition: settings.partition.clone(),
+        keep_headers: Vec::new(),
     };
     let source = SourceNames::shared("ORDERS", "sink");
     Ok(Box::new(jetsink_sinks_files::open_sink(

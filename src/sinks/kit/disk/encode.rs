@@ -96,7 +96,8 @@ impl<'a> BatchEncoder<'a> {
             .map(|message| message.weight() + BYTES_PER_RECORD);
         Self {
             directory,
-            encoder: RecordEncoder::for_archive(directory.record, directory.payload_mode),
+            encoder: RecordEncoder::for_archive(directory.record, directory.payload_mode)
+                .with_header_filter(directory.header_filter.clone()),
             batch: EncodedBatch::default(),
             part_indexes: HashMap::new(),
             part_capacity: if directory.partition.is_none() {

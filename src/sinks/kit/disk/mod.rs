@@ -29,7 +29,7 @@ pub mod walk;
 use std::path::PathBuf;
 
 use jetsink_disposition::Refusal;
-use jetsink_message::record::{PayloadMode, Record, RecordContent};
+use jetsink_message::record::{HeaderFilter, PayloadMode, Record, RecordContent};
 use jetsink_sinks_contract::SinkInput;
 
 pub use encode::{EncodedBatch, EncodedPartition};
@@ -59,6 +59,7 @@ pub struct OutputDirectory {
     pub layout: Layout,
     pub record: RecordContent,
     pub payload_mode: PayloadMode,
+    pub header_filter: HeaderFilter,
     pub partition: Partition,
 }
 

@@ -147,6 +147,15 @@ pub(super) fn has_value(json: &str, names: &[String]) -> Result<bool, EditError>
     Ok(has_value)
 }
 
+/// Calls `found` with each value at the path, up to a value of the wrong type on the way.
+pub(super) fn for_each_value(json: &str, path: &[EditStep], mut found: impl FnMut(&str)) {
+    let exceptions = CaseExceptions::default();
+    _ = visit(json, 0, path, &exceptions, &mut |value, _| {
+        found(value);
+        Ok(())
+    });
+}
+
 /// Calls `found` with each value at the path and its position, in the order of the text.
 fn visit(
     json: &str,

@@ -7,6 +7,7 @@
 //! delete, which keeps its body (`RuleRun::has_made_delete`). The steps tolerate missing values in
 //! both kinds, because dropping a delete would leave its row in the sink.
 
+mod bypass;
 mod decoding;
 mod excluded;
 mod redaction;
@@ -27,12 +28,14 @@ use jetsink_message::record::{Change, ChangeKind, Content, PathStep, Record, fol
 pub(super) use self::rejection::expression_rejection;
 pub(super) use self::reshaping::expects_deletes;
 use super::TransformError;
+use super::bypass::MovedPath;
 use super::changes::{self, Otherwise};
 use super::counters::RuleCounters;
 use super::decode::{PayloadDecoder, ReplicaEvents};
 use super::edit::{self, CaseExceptions, EditError};
 use super::filter::WhereFilter;
 use super::hash::HashKey;
+use super::hiding::HiddenValue;
 use super::selection::KeptFields;
 use super::settings::{FieldAssignment, RuleSettings};
 use super::trace::StepTrace;
@@ -58,6 +61,8 @@ pub(super) struct TransformRule {
     settings: RuleSettings,
     /// One entry for each of the rule's redactions.
     case_exceptions: Vec<CaseExceptions>,
+    moved_paths: Vec<MovedPath>,
+    pub(super) hides_in_body: bool,
     decoder: Option<PayloadDecoder>,
     unknown_fields_warning: Once,
     /// Count how often the rule's paths and condition match, to warn of those that never do.
@@ -65,7 +70,11 @@ pub(super) struct TransformRule {
 }
 
 impl TransformRule {
-    pub(super) fn open(index: usize, settings: RuleSettings) -> Result<Self, TransformError> {
+    pub(super) fn open(
+        index: usize,
+        settings: RuleSettings,
+        accepted_bypasses: &[String],
+    ) -> Result<Self, TransformError> {
         let decoder = settings
             .decode
             .as_ref()
@@ -76,7 +85,12 @@ impl TransformRule {
             cause: error.into(),
         })?;
         let key = format!("transform.rules[{index}]");
+        let mut moved_paths = settings.moved_paths();
+        moved_paths.retain(|moved| !accepted_bypasses.contains(&moved.path));
+        let hidden = Vec::from_iter(settings.hidden_values());
         Ok(Self {
+            moved_paths,
+            hides_in_body: hidden.iter().any(HiddenValue::is_in_payload),
             counters: RuleCounters::new(&key, &settings),
             case_exceptions: settings.case_exceptions(),
             key,
@@ -90,10 +104,6 @@ impl TransformRule {
         &self.settings.subject
     }
 
-    pub(super) fn hides_in_body(&self) -> bool {
-        self.settings.redacts_body() || self.settings.only.is_some()
-    }
-
     /// Returns whether the rule can be slow enough to belong on the blocking thread pool.
     pub(super) fn is_heavy(&self) -> bool {
         self.decoder.is_some() || self.settings.expressions().any(Expression::is_heavy)
@@ -101,6 +111,12 @@ impl TransformRule {
 
     pub(super) const fn has_condition(&self) -> bool {
         self.settings.when.is_some()
+    }
+
+    /// Whether the rule applies, or rejects the message because its `when` cannot be evaluated.
+    pub(super) fn takes(&self, record: &Record) -> bool {
+        let mut condition = self.settings.when.iter();
+        condition.all(|when| when.holds(record) != Ok(false))
     }
 
     /// Applies the rule, or returns `None` if its `when` is false. A `when` that cannot be
@@ -111,11 +127,12 @@ impl TransformRule {
         context: &TransformContext,
         trace: &mut StepTrace,
     ) -> Option<Result<Effect, Box<Rejection>>> {
+        let weight = self.counters.sampler.weight(record.stream_sequence);
         let run = RuleRun {
             rule: self,
             context,
+            weight: weight.filter(|_| trace.counts),
             trace,
-            weight: self.counters.sampler.weight(record.stream_sequence),
             has_added_nesting: false,
             change: None,
         };
@@ -162,7 +179,9 @@ impl TransformRule {
         }
         let is_delete = draft.record.is_delete();
         let is_excluded = run.is_delete_of_excluded_row(&draft.record);
+        let mut moved = self.moved_values(&draft.record);
         run.payload(&mut draft)?;
+        moved.retain(|values| !values.is_matched_in(&draft.record));
 
         let record = &*draft.record;
         let edited = run.set(record)?;
@@ -180,6 +199,8 @@ impl TransformRule {
         let headers = run.write_headers(record, payload.is_some())?;
         let headers = run.redact_headers(headers, payload.is_some(), is_delete);
         let headers = headers.or_else(|| has_new_headers.then(|| record.headers.clone()));
+        let body = payload.as_ref().unwrap_or(&record.payload);
+        run.refuse_bypass(&moved, body, headers.as_ref().unwrap_or(&record.headers))?;
         if payload.is_none() && headers.is_none() && run.change.is_none() {
             return Ok(Effect::Unchanged);
         }
@@ -279,7 +300,8 @@ impl RuleRun<'_> {
         };
         let record = &*draft.record;
         self.count_matches(&self.rule.counters.payload_paths, record);
-        let json = expression.json(record);
+        let view = expression.view(record, &[]);
+        let json = expression.json(&view);
         let is_delete = record.is_delete();
         if is_delete && !(matches!(json, Ok(Some(_))) && expects_deletes(expression)) {
             self.trace
@@ -310,6 +332,7 @@ impl RuleRun<'_> {
             self.change = Some(Box::new(Change::plain(ChangeKind::Delete)));
         }
         let body = into_bytes(json.into_owned());
+        drop(view);
         draft.replace_body(body);
         Ok(())
     }
@@ -338,7 +361,8 @@ impl RuleRun<'_> {
                 );
                 continue;
             }
-            let value = match assignment.value.json(record) {
+            let view = assignment.value.view(record, &[]);
+            let value = match assignment.value.json(&view) {
                 // A delete is not expected to have more than its key.
                 Err(_) if self.has_made_delete() => Ok(None),
                 value => value,

@@ -56,7 +56,8 @@ impl RuleRun<'_> {
         }
         for header in &settings.set_headers {
             let step = format_args!("set_headers.{}", header.name);
-            let json = match header.value.json(record) {
+            let view = header.value.view(record, &[]);
+            let json = match header.value.json(&view) {
                 // A delete may lack the value, also if `decode` or `keep` has made it a delete.
                 Err(_) if record.is_delete() || self.has_made_delete() => None,
                 json => json.map_err(|failure| self.step_rejection(step, &failure, record))?,
