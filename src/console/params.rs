@@ -199,7 +199,7 @@ impl Filter {
 
     /// An age such as `2h` counts from now.
     pub(super) fn selection(&self) -> Result<LetterSelection, InputError> {
-        let mut selection = LetterSelection::default();
+        let mut selection = LetterSelection::of_operator();
         for condition in &self.conditions {
             condition
                 .apply(&mut selection)

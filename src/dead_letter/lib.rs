@@ -6,6 +6,7 @@
 //! the original never become headers of the letter, since every `Nats-*` header is a command to the server.
 
 mod chain;
+pub mod discards;
 mod message_id;
 mod original;
 mod read;

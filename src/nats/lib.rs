@@ -48,6 +48,7 @@ pub use dead_letters::encryption::LetterEncryption;
 pub use dead_letters::publish::{NatsPublisher, NoDeadLetters};
 pub use dead_letters::stream::find_capturing_stream;
 pub use durable::bind::{BindPlan, BoundConsumer, bind};
+pub use durable::copies::original_for;
 pub use durable::fields::in_words;
 pub use durable::fields::named_fields;
 pub use durable::filter_hash::filter_entry;

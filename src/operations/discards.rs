@@ -1,4 +1,4 @@
-//! Writes and parses the log of discarded dead letters (docs/reference/formats.md#discards). It
+//! Writes the log of discarded dead letters (docs/reference/formats.md#discards). It
 //! lets `jetsink audit` tell a message that an operator discarded from a lost message.
 //!
 //! The records have a stream of their own. In the dead-letter stream they would count as dead
@@ -8,19 +8,16 @@ use std::time::Duration;
 
 use jetsink_base::clock::Timestamp;
 use jetsink_base::error::chain;
-use jetsink_dead_letter::{Form, Summary};
+use jetsink_dead_letter::Summary;
+use jetsink_dead_letter::discards::{DiscardedMessage, SCHEMA, STREAM};
 use jetsink_message::envelope::Headers;
 use jetsink_nats::{
     Answer, ApiError, Connection, NatsError, Refused, Requests, SendError, create_stream,
 };
-use serde::{Deserialize, Serialize};
+use serde::Deserialize as _;
 use serde_json::{Value, json};
 
-/// One stream for the account, so that permissions can name it.
-pub(crate) const STREAM: &str = "JETSINK_DISCARDS";
 const SUBJECT: &str = "$JETSINK.DISCARDS";
-const SCHEMA: &str = "jetsink.discard.v1";
-const SCHEMA_FAMILY: &str = "jetsink.discard.";
 /// Room for about 500,000 messages. Then the oldest records go.
 const STREAM_BYTES: u64 = 64 << 20;
 /// The most messages per record, which keeps a record far below any usual `max_payload`.
@@ -28,59 +25,6 @@ const RECORD_MESSAGES: usize = 64;
 /// The operator's reason is cut to this length, for the same purpose.
 const REASON_CHARACTERS: usize = 500;
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Identifies the message whose dead letter was discarded. A line of `--audit-file` has the same
-/// fields.
-#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct DiscardedMessage {
-    pub(crate) stream: String,
-    pub(crate) consumer: Option<String>,
-    pub(crate) stream_sequence: u64,
-    timestamp: Option<String>,
-}
-
-impl DiscardedMessage {
-    /// Returns the message that a dead letter is about. Returns `None` if the letter does not name
-    /// it, or is a later part of a split dead letter.
-    fn of(letter: &Summary) -> Option<Self> {
-        if letter.form == Form::LaterPart {
-            return None;
-        }
-        Some(Self {
-            stream: letter.stream.clone()?,
-            consumer: letter.consumer.clone(),
-            stream_sequence: letter.stream_sequence?,
-            timestamp: letter.stored_at.map(Timestamp::rfc3339),
-        })
-    }
-
-    /// When its stream stored the message.
-    pub(crate) fn stored_at(&self) -> Option<Timestamp> {
-        Timestamp::from_rfc3339(self.timestamp.as_ref()?)
-    }
-}
-
-/// Why a message in the stream of discards cannot be parsed.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum DiscardRecordError {
-    #[error("a newer jetsink has written it")]
-    Newer,
-    #[error("it is not the record of a discard")]
-    Foreign,
-}
-
-/// Returns the discarded messages that one record lists.
-pub(crate) fn parse_record(body: &[u8]) -> Result<Vec<DiscardedMessage>, DiscardRecordError> {
-    let record: Value = serde_json::from_slice(body).map_err(|_| DiscardRecordError::Foreign)?;
-    match record.get("schema").and_then(Value::as_str) {
-        Some(SCHEMA) => {
-            let messages = record.get("messages").ok_or(DiscardRecordError::Foreign)?;
-            Vec::deserialize(messages).map_err(|_| DiscardRecordError::Foreign)
-        }
-        Some(schema) if schema.starts_with(SCHEMA_FAMILY) => Err(DiscardRecordError::Newer),
-        Some(_) | None => Err(DiscardRecordError::Foreign),
-    }
-}
 
 /// The message that a line of `dlq discard --audit-file` names, and when it was discarded.
 pub(crate) fn parse_audit_line(line: &[u8]) -> Option<(DiscardedMessage, Timestamp)> {
@@ -220,6 +164,8 @@ fn record(dead_letter_stream: &str, because: &str, messages: &[DiscardedMessage]
 
 #[cfg(test)]
 mod tests {
+    use jetsink_dead_letter::discards::{DiscardRecordError, parse_record};
+
     use super::*;
 
     const STORED_AT: &str = "2026-12-01T10:00:00.123456789Z";

@@ -17,8 +17,9 @@
 //! | `sample.rs` | reads messages of a durable without consuming them |
 //! | `trial/` | tries the rules and paths on such a sample, for `check --connect` |
 //! | `restore/` | orders the records of an archive, which `sinks/archive.rs` reads, and publishes them or writes them into a sink |
+//! | `late_writes.rs` | finds a newer value that a restore or a repair would replace |
 //! | `pacer.rs` | keeps a redrive or a restore at its rate |
-//! | `discards.rs` | writes and parses the record of a discard |
+//! | `discards.rs` | writes the record of a discard |
 //! | `setup/` | drafts a configuration, and proposes the columns of a table |
 //! | `cases/` | runs the cases of `jetsink test` |
 //! | `watchable.rs`, `storable_streams.rs`, `subject_tables.rs` | find the durables, streams or subjects for which `init` writes a directory |
@@ -34,6 +35,7 @@ pub mod dead_letters;
 mod discards;
 pub mod export;
 pub mod finding;
+mod late_writes;
 pub mod message;
 mod pacer;
 pub mod preview;

@@ -1,11 +1,10 @@
 //! Chooses the streams that get a pipeline, for `jetsink init --stream '*'`.
 
 use jetsink_base::subject::SubjectPattern;
+use jetsink_dead_letter::discards;
 use jetsink_jetstream::api::StreamConfig;
 use jetsink_nats::{Connection, NatsError, stream_configuration, stream_names};
 use serde::Deserialize;
-
-use super::discards;
 
 /// A stream of the account.
 #[derive(Debug, Deserialize)]

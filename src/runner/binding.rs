@@ -226,7 +226,7 @@ impl CurrentBinding {
         presences
     }
 
-    fn latest(&self) -> Option<Arc<ActiveBinding>> {
+    pub(super) fn latest(&self) -> Option<Arc<ActiveBinding>> {
         self.latest.read().clone()
     }
 }

@@ -85,6 +85,9 @@ pub(super) struct Arguments {
     /// before the ledger began are then applied again
     #[arg(long, requires = "repair")]
     include_uncertain: bool,
+    /// Repair even if the missing messages can replace newer values
+    #[arg(long, requires = "repair")]
+    overwrite: bool,
     /// Instead of auditing, read the stream again and set these columns where they are NULL, in the
     /// row of each message. Inserts no row, and asks first
     #[arg(
@@ -176,7 +179,9 @@ impl CommandError {
             | AuditError::UnsupportedSink(_)
             | AuditError::NoColumns(_) => EXIT_CONFIG,
             AuditError::DiscardFile { .. } => EXIT_DATA,
-            AuditError::SinkLocked(_) | AuditError::RepairStopped { .. } => 1,
+            AuditError::SinkLocked(_)
+            | AuditError::WouldOverwrite(_)
+            | AuditError::RepairStopped { .. } => 1,
         }
     }
 }
@@ -246,6 +251,9 @@ async fn audit(
         if plan.writable() > 0 {
             columns::compare(&settings, arguments.flags.stream().is_some()).await?;
             Box::pin(check_writer(&connection, &settings, Writer::Repair)).await?;
+            if !arguments.overwrite {
+                Box::pin(auditor.refuse_overwrites(&plan)).await?;
+            }
             let risks = settings.sink.abilities().sql.map(|sql| sql.repair_risks());
             for risk in OptionFuture::from(risks).await.unwrap_or_default() {
                 to_stderr(&format!("warning: {}\n", on_one_line(&risk)));

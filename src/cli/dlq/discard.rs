@@ -4,17 +4,14 @@ use std::path::PathBuf;
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use jetsink_base::text::shell_word;
 use jetsink_operations::dead_letters::discard::{DiscardCounts, DiscardReport, DiscardRequest};
 use jetsink_operations::dead_letters::durables::CountsByDurable;
-use jetsink_operations::dead_letters::session::DlqSession;
 use tokio::signal::ctrl_c;
 
 use super::selection::{Change, ask};
 use super::target::Target;
 use super::{Failure, Terminal, close};
 use crate::decrypt::Keys;
-use crate::output;
 
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
@@ -61,10 +58,6 @@ async fn run_on(arguments: &Arguments, target: Target) -> Result<(), Failure> {
         let mut durables = CountsByDurable::default();
         plan.inspect(&mut session, |letter| durables.add(&letter.summary))
             .await?;
-        if durables.has_foreign(&session) {
-            session.reporter.end();
-            warn_of_other_durables(&session);
-        }
         ask(&session, "discard", "for good", &durables)?;
     }
     let DiscardReport { outcome, ended } = plan.run(&mut session, ctrl_c()).await;
@@ -77,30 +70,6 @@ async fn run_on(arguments: &Arguments, target: Target) -> Result<(), Failure> {
     ended?;
     close(session).await;
     Failure::unless_none_left(outcome.kept + outcome.newer)
-}
-
-fn warn_of_other_durables(session: &DlqSession) {
-    let pipelines = session.pipelines.all().iter();
-    let durables = pipelines.flat_map(|pipeline| pipeline.settings().pipelines());
-    let flags =
-        durables.map(|settings| format!("--durable {}", shell_word(&settings.consumer.durable)));
-    let flags = flags.collect::<Vec<_>>().join(" ");
-    let arguments = std::env::args_os().skip(1);
-    let words: Vec<_> = arguments
-        .map(|word| shell_word(&word.to_string_lossy()))
-        .collect();
-    let line = words.join(" ");
-    // A URL can have credentials. Sequences exclude a filter, and a second `--durable` adds letters.
-    let names_sequences = words.iter().any(|word| word.parse::<u64>().is_ok());
-    let cannot_extend_line = line.contains('@') || line.contains("--durable") || names_sequences;
-    let remedy = if cannot_extend_line {
-        format!("select with {flags}")
-    } else {
-        format!("run:\n  jetsink {line} {flags}")
-    };
-    output::to_stderr(&format!(
-        "warning: this includes dead letters of durables that the configuration does not name. To keep those, {remedy}\n"
-    ));
 }
 
 fn summary(outcome: &DiscardCounts) -> String {

@@ -52,7 +52,7 @@ pub(super) struct SelectionFlags {
     /// Stream of the original
     #[arg(long, value_name = "NAME", help_heading = heading::FILTERS)]
     from_stream: Vec<String>,
-    /// Durable that delivered the original
+    /// Durable that delivered the original; by default those of the configuration
     #[arg(long = "durable", value_name = "NAME")]
     #[arg(help_heading = heading::FILTERS)]
     consumer: Vec<String>,
@@ -96,6 +96,7 @@ impl SelectionFlags {
             cause: self.cause.clone(),
             body: self.body.clone(),
             condition: self.condition.clone(),
+            is_of_operator: true,
             ..LetterSelection::default()
         }
     }
@@ -107,7 +108,7 @@ pub(super) struct ChosenFlags {
     /// Sequences of dead letters, instead of filters
     #[arg(value_name = "SEQ")]
     sequences: Vec<u64>,
-    /// Select all dead letters. This is the default, except for `discard`
+    /// Select without a filter. This is the default, except for `discard`
     #[arg(long, conflicts_with = "sequences")]
     all: bool,
     #[command(flatten)]

@@ -20,8 +20,8 @@ use jetsink_nats::{Connection, NatsError};
 use jetsink_operations::arguments::{parse_range, parse_time};
 use jetsink_operations::replay::ReplayError;
 use jetsink_operations::restore::{
-    Archives, PipelinePlan, PipelineRequest, RestoreCounts, RestoreError, RestoreSelection,
-    RestoreSource, StreamPlan, StreamRequest, is_stream_name,
+    AcceptedHarms, Archives, PipelinePlan, PipelineRequest, RestoreCounts, RestoreError,
+    RestoreSelection, RestoreSource, StreamPlan, StreamRequest, is_stream_name,
 };
 use jetsink_sinks_contract::ReadBackError;
 
@@ -106,6 +106,12 @@ pub(super) struct Arguments {
     /// Skip data that is damaged or cannot be restored, and exit with 1 if any was skipped
     #[arg(long)]
     partial: bool,
+    /// Restore even if a durable or the destination may get messages a second time
+    #[arg(long)]
+    allow_repeats: bool,
+    /// Restore even if old messages can replace newer values
+    #[arg(long)]
+    overwrite: bool,
     /// Restore at most this many messages per second
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     rate: Option<u32>,
@@ -117,6 +123,15 @@ pub(super) struct Arguments {
     yes: bool,
     #[command(flatten)]
     server: ConnectionFlags,
+}
+
+impl Arguments {
+    const fn accepted(&self) -> AcceptedHarms {
+        AcceptedHarms {
+            repeats: self.allow_repeats,
+            overwrites: self.overwrite,
+        }
+    }
 }
 
 /// Why the command ends without a result.
@@ -266,6 +281,7 @@ async fn publish(
         ignored_up_to: arguments.ignore_up_to.unwrap_or(0),
         rate: arguments.rate,
         is_strict: arguments.strict,
+        accepted: arguments.accepted(),
     };
     let connection = open_connection(&arguments.server, settings).await?;
     let progress = TerminalProgress::default();
@@ -307,6 +323,7 @@ async fn write(
     let request = PipelineRequest {
         is_transformed: arguments.transformed,
         rate: arguments.rate,
+        accepted: arguments.accepted(),
     };
     let connection = connect(&mut settings, "restore", Arc::new(())).await;
     let connection = connection.map_err(RestoreError::Nats)?;

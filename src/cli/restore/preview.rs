@@ -96,7 +96,7 @@ pub(super) fn of_written(written: RestoreCounts, destination: &str) -> String {
         text.push_str(", including any that the sink already had");
     }
     if written.skipped > 0 {
-        text.push_str(&format!("; the transform skipped {}", written.skipped));
+        text.push_str(&format!("; {} skipped", written.skipped));
     }
     if written.rejected > 0 {
         text.push_str(&format!(

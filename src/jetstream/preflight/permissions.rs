@@ -170,6 +170,8 @@ const DISCARDS: &str = "to record discards for audits; omit for read-only users"
 
 const LOCK: &str = "to keep two redrives from overlapping; omit for read-only users";
 
+const EDITS: &str = "to leave out the originals of corrected messages";
+
 const REPLACEMENT: &str = "to replace the durable";
 
 /// A load needs these besides those of the daemon.
@@ -181,6 +183,8 @@ const LOAD: &[Row] = &[
     (Required, Spare(ConsumerInfo), REPLACEMENT),
     (Required, Spare(ConsumerCreate), REPLACEMENT),
     (Required, Spare(ConsumerDelete), REPLACEMENT),
+    (TellsMore, Api(StreamInfo, DiscardStream), EDITS),
+    (TellsMore, Api(MessageGet, DiscardStream), EDITS),
 ];
 
 const CONSUMER: &[Row] = &[

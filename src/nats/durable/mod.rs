@@ -2,6 +2,7 @@
 
 mod absent;
 pub(super) mod bind;
+pub(super) mod copies;
 pub(super) mod create;
 pub(super) mod cumulative;
 pub(super) mod drift;

@@ -8,7 +8,7 @@ use futures_util::{StreamExt as _, stream};
 use jetsink_delivery::{BoxFuture, ConsumerFacts, ConsumerWatch, Presence, SourceError};
 use jetsink_jetstream::api::{AccountInfo, ConsumerInfo, StreamInfo, StreamSnapshot};
 use jetsink_jetstream::preflight::judge_ack_all;
-use jetsink_message::envelope::Identity;
+use jetsink_message::envelope::{Envelope, Identity};
 use serde_json::json;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
@@ -234,6 +234,10 @@ impl ConsumerWatch for BoundConsumer {
                 paused: info.paused || info.config.replays_at_its_pace(),
             })
         })
+    }
+
+    fn repeats(&self, copies: Vec<Envelope>) -> BoxFuture<'_, Vec<Identity>> {
+        Box::pin(self.find_repeats(copies))
     }
 
     fn presence(&self, messages: Vec<Identity>) -> BoxFuture<'_, Vec<Presence>> {

@@ -7,6 +7,7 @@ pub(super) mod leaf;
 pub(super) mod likely;
 pub(super) mod lock;
 mod newest;
+mod originals;
 mod outage;
 pub(super) mod pages;
 pub(super) mod read_ahead;

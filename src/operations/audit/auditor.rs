@@ -18,7 +18,6 @@ use std::sync::Arc;
 use jetsink_base::clock::Timestamp;
 use jetsink_config::Settings;
 use jetsink_jetstream::api::nanoseconds;
-use jetsink_message::envelope::Identity;
 use jetsink_nats::{Connection, StreamPages};
 use jetsink_sinks::SequenceCollector;
 use jetsink_sinks_contract::{ReadScope, RecordVisitor};
@@ -117,6 +116,20 @@ impl<'a> Auditor<'a> {
             }
         }
         Ok(missing)
+    }
+
+    /// The highest sequence that the sink can have. A ledger knows it, also after its database has
+    /// gone back in time.
+    pub(super) async fn last_stored(&mut self) -> Result<u64, AuditError> {
+        let durables = self.snapshot.durables.iter();
+        let delivered = durables.map(|durable| durable.last_delivered()).max();
+        let delivered = delivered.unwrap_or(0);
+        if !self.sink_readers.has_ledger() {
+            return Ok(delivered);
+        }
+        let scope = self.scope(1..=delivered);
+        let newest = self.sink_readers.newest_entry(scope, self.progress).await?;
+        Ok(newest.unwrap_or(0))
     }
 
     /// Returns the sequences that the request selects, up to the end of the stream.
@@ -367,10 +380,7 @@ impl<'a> Auditor<'a> {
         let mut messages = self.stream.read("reading the stream", sequences);
         while let Some(message) = messages.next().await? {
             self.copies.note(&message, &self.snapshot);
-            let identity = Identity {
-                sequence: message.sequence,
-                stored_at: message.stored_at,
-            };
+            let identity = message.identity();
             let status = self.snapshot.status_of(identity, &message.subject);
             let records = match status {
                 SequenceStatus::Delivered(_) => self.predictor.records(message),

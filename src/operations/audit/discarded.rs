@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use jetsink_base::clock::Timestamp;
 use jetsink_base::input::expand_home;
+use jetsink_dead_letter::discards::{self, DiscardRecordError, DiscardedMessage};
 use jetsink_nats::{ApiError, Connection, NatsError};
 use jetsink_sinks_contract::RecordVisitor as _;
 use tokio::task::block_in_place;
@@ -19,7 +20,7 @@ use super::messages::StoredMessages;
 use super::snapshot::AuditSnapshot;
 use super::tally::AuditWarnings;
 use super::window::{AuditWindow, DeadLetterStatus};
-use crate::discards::{self, DiscardRecordError, DiscardedMessage};
+use crate::discards::parse_audit_line;
 use crate::progress::ProgressReporter;
 
 /// Bounds the memory for one line. A longer line is split into pieces, which fail to parse.
@@ -129,7 +130,7 @@ fn add_from_file(
         .read_until(b'\n', &mut line)?
         > 0
     {
-        if let Some((message, discarded_at)) = discards::parse_audit_line(&line) {
+        if let Some((message, discarded_at)) = parse_audit_line(&line) {
             add_discard(&message, discarded_at, snapshot, window);
             has_record = true;
         }

@@ -50,6 +50,10 @@ impl<'p> StoredMessages<'p> {
         })
     }
 
+    pub(super) const fn scanner(&self) -> &StreamScanner<'p> {
+        &self.scanner
+    }
+
     /// Keeps the messages that are read from now on, as far as they fit. A later read returns them
     /// even if the stream has removed them.
     pub(super) fn keep_from_now(&mut self) {

@@ -12,6 +12,7 @@
 //! | `window` | matches messages with records and dead letters |
 //! | `in_flight` | the messages above the ack floor |
 //! | `successors`, `superseded` | find redriven copies, and newer messages of the same key |
+//! | `skipped_copies` | finds the redriven copies that a durable skips |
 //! | `restored` | finds the rows of restored messages, which rank in an earlier stream |
 //! | `tally`, `report` | the result |
 //! | `repair` | plans a repair, and writes the missing messages |
@@ -31,6 +32,7 @@ mod messages;
 mod repair;
 mod report;
 mod restored;
+mod skipped_copies;
 mod snapshot;
 mod successors;
 mod superseded;
@@ -54,6 +56,7 @@ pub use self::repair::RepairPlan;
 pub use self::report::AuditReport;
 pub(crate) use self::snapshot::DurableStart;
 pub use self::tally::{AuditOutcome, UncheckedCause};
+use crate::late_writes::NewerValue;
 
 /// The messages to audit.
 #[derive(Clone, Debug, Default)]
@@ -90,6 +93,8 @@ pub enum AuditError {
     },
     #[error("{0}; stop the daemon, run the repair, then start it again")]
     SinkLocked(String),
+    #[error(transparent)]
+    WouldOverwrite(NewerValue),
     #[error("stopped after {}: {cause}; the command can be repeated", counted(*written, "message"))]
     RepairStopped { written: u64, cause: String },
     #[error("the {0} sink has no rows to fill; --fill needs PostgreSQL, MySQL or SQLite")]

@@ -22,7 +22,9 @@ use super::AuditError;
 use super::auditor::Auditor;
 use super::report::AuditReport;
 use super::tally::AuditTally;
+use crate::late_writes::{LateWrite, LateWrites};
 use crate::preview::{PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck};
+use crate::redrive::Targets;
 use crate::replay::{OpenReplay, ReplayError, ReplayPurpose};
 
 const BEFORE_LEDGER: &str = "it is older than all entries of the ledger, so it may have been applied before \
@@ -130,6 +132,29 @@ impl Auditor<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Fails if a message of the plan could replace a newer value in the sink.
+    pub async fn refuse_overwrites(&mut self, plan: &RepairPlan) -> Result<(), AuditError> {
+        let Some(mut targets) = Targets::of(self.settings)? else {
+            return Ok(());
+        };
+        let mut writes = LateWrites::default();
+        for sequences in plan.writable.values() {
+            let mut messages = self.stream.read("finding targets", sequences);
+            while let Some(message) = messages.next().await? {
+                let record = targets.transformed(self.predictor.envelope(message));
+                if let Some(write) = LateWrite::of(&mut targets, record).await {
+                    writes.add(write);
+                }
+            }
+        }
+        let last_stored = self.last_stored().await?;
+        let scanner = self.stream.scanner();
+        let newer = writes.find_newer_in_source(scanner, (self.settings, &targets), last_stored);
+        newer
+            .await?
+            .map_or(Ok(()), |newer| Err(AuditError::WouldOverwrite(newer)))
     }
 
     /// Writes the messages of the plan, and audits the named messages again.

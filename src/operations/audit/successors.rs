@@ -20,6 +20,7 @@ use super::auditor::Auditor;
 use super::expectation::HashedRowKey;
 use super::messages::sequences_between;
 use super::restored::RestoredMessages;
+use super::skipped_copies;
 use super::snapshot::AuditSnapshot;
 use super::superseded::{self, RowEvidence};
 use super::tally::{AuditOutcome, AuditTally, MessageTrace, UncheckedCause};
@@ -73,13 +74,18 @@ impl UnaccountedMessage {
     }
 }
 
-/// Tallies the superseded, redriven and undecidable messages among `sequences`. Returns the
+/// Tallies the skipped, superseded, redriven and undecidable messages among `sequences`. Returns the
 /// sequences that are still missing.
 pub(super) async fn tally_replaced(
     auditor: &mut Auditor<'_>,
     mut sequences: RoaringTreemap,
     tally: &mut AuditTally,
 ) -> Result<RoaringTreemap, AuditError> {
+    let copies = &sequences & &auditor.copies.found;
+    for skipped in skipped_copies::find(auditor, copies).await? {
+        sequences.remove(skipped);
+        tally.add(skipped, AuditOutcome::Skipped);
+    }
     let has_keys = auditor.predictor.has_keys();
     if has_keys && !sequences.is_empty() {
         auditor.sink_readers.prepare_keys().await?;
@@ -251,7 +257,9 @@ async fn remove_redriven(
     {
         return Ok(());
     }
-    let copies = copies_after(auditor, oldest.sequence).await?;
+    let mut copies = copies_after(auditor, oldest.sequence).await?;
+    // A skipped copy does not stand in for its original.
+    copies -= skipped_copies::find(auditor, &copies - &tally.recorded).await?;
     let mut newest: HashMap<Identity, u64> = originals().map(|original| (original, 0)).collect();
     let mut messages = auditor.stream.read("reading redriven messages", &copies);
     while let Some(copy) = messages.next().await? {
@@ -293,10 +301,7 @@ async fn copies_after(
 
 /// Returns the first original of a redriven copy, or the own identity of any other message.
 fn original_of(message: &StreamMessage, snapshot: &AuditSnapshot) -> Identity {
-    let own = Identity {
-        sequence: message.sequence,
-        stored_at: message.stored_at,
-    };
+    let own = message.identity();
     own.before_redrives(&message.headers, snapshot.stream_name())
 }
 

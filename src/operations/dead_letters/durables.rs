@@ -37,7 +37,7 @@ impl CountsByDurable {
     }
 
     /// Whether a letter belongs to a durable that the configuration does not have.
-    pub fn has_foreign(&self, session: &DlqSession) -> bool {
+    fn has_foreign(&self, session: &DlqSession) -> bool {
         let pipelines = session.pipelines.all();
         let is_own = |(durable, stream): &(String, String)| {
             pipelines

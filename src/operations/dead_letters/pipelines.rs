@@ -246,6 +246,16 @@ impl KnownPipelines {
         pipelines.find(|pipeline| pipeline.has_durable(stream, durable))
     }
 
+    /// False if the letter names a stream or a durable that none of the configured pipelines has.
+    pub(super) fn can_have_made(&self, letter: &Summary) -> bool {
+        let fits = |pipeline: &KnownPipeline| {
+            let consumer = &pipeline.settings().consumer;
+            (letter.stream.as_ref()).is_none_or(|stream| *stream == consumer.stream)
+                && (letter.consumer.as_deref()).is_none_or(|name| consumer.has_durable(name))
+        };
+        self.is_absent() || self.list.iter().any(fits)
+    }
+
     /// The pipeline that has made a dead letter, with its index in [`all`](Self::all).
     pub fn of_letter(&self, letter: &Summary) -> Result<(usize, &KnownPipeline), KeepReason> {
         if let Some(pipeline) = self.single() {
@@ -271,15 +281,13 @@ fn require_same_durable(letter: &Summary, settings: &Settings) -> Result<(), Kee
     let stream = letter.stream.as_deref().unwrap_or("-");
     if stream != pipeline_stream {
         return Err(KeepReason(format!(
-            "it is from stream {stream}, but the pipeline reads stream {pipeline_stream}; \
-             --from-stream {pipeline_stream} skips such letters"
+            "it is from stream {stream}, but the pipeline reads stream {pipeline_stream}"
         )));
     }
     match &letter.consumer {
         Some(durable) if !settings.consumer.has_durable(durable) => Err(KeepReason(format!(
             "it is from durable {durable}, but the pipeline has durable {pipeline_durable}; redrive \
-             it with the configuration of {durable}, or with -c DIRECTORY; --durable \
-             {pipeline_durable} skips such letters"
+             it with the configuration of {durable}, or with -c DIRECTORY"
         ))),
         Some(_) | None => Ok(()),
     }

@@ -15,6 +15,7 @@ use jetsink_message::record::Record;
 
 use super::DlqError;
 use super::cause::{cause, without_times};
+use super::pipelines::KnownPipelines;
 use super::previewed::PreviewedLetters;
 use super::session::DlqSession;
 use crate::message::OperationMessage;
@@ -69,6 +70,8 @@ pub struct LetterSelection {
     pub body_ignores_case: bool,
     /// An expression over the original.
     pub condition: Option<Expression>,
+    /// An operator's selection has only the letters of the configured pipelines, unless it names durables.
+    pub is_of_operator: bool,
 }
 
 /// Whether the original of a dead letter matches. Only `Yes` selects the letter.
@@ -83,9 +86,22 @@ pub(super) enum OriginalMatch {
 }
 
 impl LetterSelection {
-    /// Whether no field is set.
+    /// What an operator selects without a filter.
+    pub fn of_operator() -> Self {
+        Self {
+            is_of_operator: true,
+            ..Self::default()
+        }
+    }
+
+    /// Whether no filter is set.
     pub fn is_everything(&self) -> bool {
-        *self == Self::default()
+        *self == Self::default() || *self == Self::of_operator()
+    }
+
+    /// Whether the letter is left out because it is from another pipeline than the configured ones.
+    pub(super) fn leaves_to_others(&self, letter: &Summary, pipelines: &KnownPipelines) -> bool {
+        self.is_of_operator && self.consumer.is_empty() && !pipelines.can_have_made(letter)
     }
 
     /// The first and the last sequence of the dead-letter stream to read. Messages that are stored

@@ -4,12 +4,14 @@
 //! |---|---|
 //! | `range`, `subjects`, `latest`, `last` | which messages the request selects |
 //! | `reader` | reads those messages from the server |
+//! | `copies` | the redriven copies that repeat an exported message |
 //! | `fields` | the columns of `--propose-columns` |
 //! | `writer` | the thread that runs `stages` and `encoder` on batches of messages |
 //! | `layout`, `encoder`, `csv`, `compression` | the formats |
 //! | `target` | the file, which appears whole or not at all |
 
 mod compression;
+mod copies;
 mod csv;
 mod encoder;
 mod fields;
@@ -38,6 +40,7 @@ use jetsink_sinks_contract::TableOutline;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+use self::copies::CopyFinder;
 use self::encoder::ExportEncoder;
 use self::fields::NewFieldWatch;
 use self::latest::LatestSequences;
@@ -175,6 +178,7 @@ pub async fn export(
     let encoder = ExportEncoder::new(layout, table, file)?;
     let mut writer = ExportWriter::start(
         stages,
+        CopyFinder::new(connection, request.stream, *sequences.start()),
         encoder,
         new_fields,
         partial.is_some(),

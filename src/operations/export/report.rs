@@ -23,7 +23,7 @@ pub struct ExportReport {
 #[derive(Debug, Default)]
 pub struct ExportCounts {
     pub exported: u64,
-    /// Messages that the transform skipped, and deletion markers.
+    /// Messages that the transform skipped, deletion markers, and copies of exported messages.
     pub skipped: u64,
     /// The messages that were skipped because they lack a field that the `where` filter reads.
     pub lacking_field: u64,

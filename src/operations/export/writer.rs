@@ -2,14 +2,17 @@
 //!
 //! It is not a task of the runtime, since a write to a pipe can block for ever.
 
+use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
 use jetsink_disposition::Refusal;
 use jetsink_nats::{Batch, StreamMessage};
+use roaring::RoaringTreemap;
 use tokio::sync::{mpsc, oneshot};
 
 use super::ExportError;
+use super::copies::CopyFinder;
 use super::encoder::ExportEncoder;
 use super::fields::NewFieldWatch;
 use super::reader::BatchReceiver;
@@ -25,10 +28,12 @@ const QUEUED_BATCHES: usize = 4;
 pub(super) struct ExportWriter {
     inputs: mpsc::Sender<WriterCommand>,
     result: oneshot::Receiver<Result<ExportCounts, ExportError>>,
+    copies: CopyFinder,
 }
 
 enum WriterCommand {
-    Batch(Batch),
+    /// With the original of each equal copy in it.
+    Batch(Batch, BTreeMap<u64, u64>),
     End,
 }
 
@@ -41,11 +46,13 @@ struct ExportThread {
     /// Whether to sync the output at the end, which a pipe does not need.
     syncs: bool,
     written: ExportCounts,
+    written_sequences: RoaringTreemap,
 }
 
 impl ExportWriter {
     pub(super) fn start(
         stages: MessageStages,
+        copies: CopyFinder,
         encoder: ExportEncoder,
         new_fields: Option<NewFieldWatch>,
         syncs: bool,
@@ -59,13 +66,18 @@ impl ExportWriter {
             progress,
             syncs,
             written: ExportCounts::default(),
+            written_sequences: RoaringTreemap::new(),
         };
         // After an interruption nobody waits for the result.
         let work = move || drop(result_sender.send(worker.run(encoder, receiver)));
         let _detached = std::thread::Builder::new()
             .name("export".into())
             .spawn(work)?;
-        Ok(Self { inputs, result })
+        Ok(Self {
+            inputs,
+            result,
+            copies,
+        })
     }
 
     /// Completes the output.
@@ -86,7 +98,11 @@ impl ExportWriter {
 impl BatchReceiver for ExportWriter {
     /// If the thread takes no more batches, [`finish`](Self::finish) tells why.
     async fn receive(&mut self, batch: Batch) -> Result<(), ExportError> {
-        let sent = self.inputs.send(WriterCommand::Batch(batch)).await;
+        let originals = self.copies.originals_of(&batch.messages).await;
+        let sent = self
+            .inputs
+            .send(WriterCommand::Batch(batch, originals))
+            .await;
         sent.map_err(|_| ExportError::OutputClosed)
     }
 }
@@ -115,10 +131,15 @@ impl ExportThread {
         mut encoder: ExportEncoder,
         inputs: &mut mpsc::Receiver<WriterCommand>,
     ) -> Result<(), ExportError> {
-        while let WriterCommand::Batch(batch) =
+        while let WriterCommand::Batch(batch, originals) =
             inputs.blocking_recv().ok_or(ExportError::Interrupted)?
         {
             for message in batch.messages {
+                let original = originals.get(&message.sequence);
+                if original.is_some_and(|original| self.written_sequences.contains(*original)) {
+                    self.written.skipped += 1;
+                    continue;
+                }
                 let is_subject_exact = !batch.inexact_subjects.contains(&message.sequence);
                 self.write(message, is_subject_exact, &mut encoder)?;
             }
@@ -142,6 +163,7 @@ impl ExportThread {
             Ok(passed) => match encoder.write(&passed.record)? {
                 Ok(()) => {
                     self.written.exported += 1;
+                    self.written_sequences.insert(sequence);
                     self.written.violations += u64::from(passed.violates_policy);
                     if let Some(new_fields) = &mut self.new_fields {
                         new_fields.examine(&passed.record, &*self.progress);

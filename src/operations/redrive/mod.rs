@@ -53,6 +53,7 @@ pub use self::forecast::{Prediction, forecast};
 pub use self::lock::Locking;
 use self::lock::RedriveLock;
 pub use self::message::{DEFAULT_MAX_REDRIVES, PublishOptions};
+pub(crate) use self::overwrites::Targets;
 use self::overwrites::{OverwriteChecks, survey};
 pub use self::pass::RedriveCounts;
 use self::pass::RedrivePass;

@@ -397,12 +397,13 @@ pub(super) async fn envelope(
 fn discards_redacted(settings: &Settings, letter: &Recovered) -> bool {
     let gate = &settings.gate;
     let is_discarded = |name: &String| {
+        let is_omitted = settings.sink.chosen().omits_header(name)
+            && !settings.rule_context.names_header(name)
+            && !gate.transform.reads_header(name);
         // The message id and the metadata are read before the transform.
         !is_command(name)
             && !gate.metadata.headers.contains(name)
-            && gate
-                .transform
-                .discards_header(&letter.summary.subject, name)
+            && (is_omitted || (gate.transform).discards_header(&letter.summary.subject, name))
     };
     !letter.redacted.is_empty() && letter.redacted.iter().all(is_discarded)
 }

@@ -27,10 +27,12 @@ pub(super) struct AlreadyStoredMessages {
 
 impl AlreadyStoredMessages {
     /// Reads which messages the destination has. Fails if it has a redriven copy in place of its
-    /// original. Adds a warning if it cannot be read, or has gaps that the restore would fill.
+    /// original. It also fails if the destination cannot be read, unless it `may_repeat` messages.
+    /// Adds a warning if it has gaps that the restore would fill.
     pub(super) async fn compare(
         sink: &SinkTable,
         contents: &SelectedMessages,
+        may_repeat: bool,
         warnings: &mut Vec<String>,
     ) -> Result<Self, RestoreError> {
         let past = sink.chosen().check_destination(&contents.names).await.past;
@@ -38,32 +40,27 @@ impl AlreadyStoredMessages {
             return Ok(Self::default());
         }
         let summary = &contents.summary;
-        let stored = match stored_sequences(
-            sink,
-            &contents.names,
-            summary.sequences(),
-            summary.times(),
-        )
-        .await
-        {
-            Ok(stored) => stored,
-            Err(error) => {
-                let cause = match error {
-                    ReadBackError::Unsupported => String::new(),
-                    ReadBackError::Refused(_) | ReadBackError::Unavailable(_) => {
-                        format!(" ({error})")
-                    }
-                };
-                warnings.push(format!(
-                    "jetsink cannot ask the destination what it has{cause}, so it may get messages a second time; \
-                     --sequence N.. begins with the first message that it lacks"
-                ));
-                return Ok(Self {
-                    is_unknown: true,
-                    ..Self::default()
-                });
-            }
-        };
+        let stored =
+            match stored_sequences(sink, &contents.names, summary.sequences(), summary.times())
+                .await
+            {
+                Ok(stored) => stored,
+                Err(_) if may_repeat => {
+                    return Ok(Self {
+                        is_unknown: true,
+                        ..Self::default()
+                    });
+                }
+                Err(error) => {
+                    let cause = match error {
+                        ReadBackError::Unsupported => String::new(),
+                        ReadBackError::Refused(_) | ReadBackError::Unavailable(_) => {
+                            format!(" ({error})")
+                        }
+                    };
+                    return Err(RestoreObstacle::MayRepeat(cause).into());
+                }
+            };
         let Some(newest) = stored.max() else {
             return Ok(Self::default());
         };

@@ -209,16 +209,6 @@ impl SelectedMessages {
                 counted(self.unread, "unread file")
             ));
         }
-        let repeats = self
-            .redriven
-            .iter()
-            .filter(|(original, _)| summary.selected.contains(*original));
-        if let count @ 1.. = repeats.count() {
-            warnings.push(format!(
-                "the archive has {} beside the original, and both are restored",
-                counted(count, "redriven message")
-            ));
-        }
         // This is only a warning: a body that its producer encrypted may be meant to be encrypted
         // again.
         if let Some(sequence) = self.encrypted_twice {

@@ -18,13 +18,17 @@
 //! | `gate` | chooses the stages for each message |
 //! | `keyed` | checks a table that keeps one row per key |
 //! | `catch_up` | checks a destination that already has records |
+//! | `repeats` | finds the redriven copies that a sink does not need |
+//! | `newer_values` | checks that no newer value is replaced |
 
 mod catch_up;
 mod contents;
 mod earlier_copies;
 mod gate;
 mod keyed;
+mod newer_values;
 mod publisher;
+mod repeats;
 mod scan;
 mod sorter;
 mod spooled;
@@ -49,6 +53,7 @@ use jetsink_stages::encryption::Decryptor;
 pub use self::contents::RestoreSummary;
 pub use self::to_pipeline::{PipelinePlan, PipelineRequest, RestoreCounts};
 pub use self::to_stream::{Continuation, StreamPlan, StreamRequest};
+use super::late_writes::NewerValue;
 use super::replay::ReplayError;
 
 /// The archive to read, the messages to select from it, and how to treat them.
@@ -60,6 +65,15 @@ pub struct RestoreSource {
     pub keeps_encrypted: bool,
     /// What is damaged or cannot be restored is left out. Otherwise it prevents the restore.
     pub allows_partial: bool,
+}
+
+/// The harms that the operator accepts.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct AcceptedHarms {
+    /// `--allow-repeats`
+    pub repeats: bool,
+    /// `--overwrite`
+    pub overwrites: bool,
 }
 
 /// The archives of one restore. A partitioned pipeline can have one for each partition.
@@ -223,6 +237,19 @@ pub enum RestoreObstacle {
         .newest + 1
     )]
     WouldDouble { cause: String, newest: u64 },
+    #[error(
+        "{who} would get the messages as new, and so perhaps a second time; nothing was published. Stop the daemons, \
+         delete the durables of stream {target} with nats consumer rm, and create them after the restore. Or add \
+         --allow-repeats"
+    )]
+    WouldRepeat { target: String, who: String },
+    #[error(
+        "jetsink cannot ask the destination what it has{0}, so it may get messages a second time; nothing was written. \
+         Add --sequence N.. with the first message that it lacks, or --allow-repeats to send all"
+    )]
+    MayRepeat(String),
+    #[error(transparent)]
+    WouldOverwrite(NewerValue),
     #[error(
         "stream {0} has a subject transform, and the archive has the subjects that it made, so they would be transformed \
          twice; remove the transform, restore, and then add it again"

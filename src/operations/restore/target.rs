@@ -191,13 +191,13 @@ pub(super) fn revival_warnings(
     warnings
 }
 
-/// Returns the names of the target's consumers that would get restored messages, or `None` if they
+/// Returns the target's consumers that would get restored messages, or `None` if they
 /// cannot be listed. If the `subjects` are unknown, every consumer counts.
 pub(super) async fn receiving_consumers(
     connection: &Connection,
     target: &StreamInfo,
     subjects: Option<&FxHashSet<String>>,
-) -> Option<Vec<String>> {
+) -> Option<Vec<ConsumerInfo>> {
     if target.state.consumer_count == 0 {
         return Some(Vec::new());
     }
@@ -216,12 +216,28 @@ pub(super) async fn receiving_consumers(
     };
     let consumers = consumers.into_iter().filter(gets_some);
     // An interrupted restore leaves its reader behind for a short time.
-    let names = consumers.map(|consumer| consumer.name);
-    Some(
-        names
-            .filter(|name| !name.starts_with("jetsink_read_"))
-            .collect(),
-    )
+    let others = consumers.filter(|consumer| !consumer.name.starts_with("jetsink_read_"));
+    Some(others.collect())
+}
+
+/// Fails if a durable would get some of the `missing` messages. In a stream that replaces the archived
+/// one, such a durable can have had their originals.
+pub(super) fn refuse_durables(
+    target: &StreamInfo,
+    consumers: Option<&[ConsumerInfo]>,
+    missing: u64,
+) -> Result<(), RestoreObstacle> {
+    let last_restored = target.state.last_seq.saturating_add(missing);
+    let receives = |consumer: &&ConsumerInfo| {
+        !consumer.config.durable_name.is_empty() && consumer.delivered.stream_seq < last_restored
+    };
+    let who = match consumers.map(|consumers| consumers.iter().find(receives)) {
+        Some(None) => return Ok(()),
+        Some(Some(durable)) => format!("durable {}", durable.name),
+        None => "consumers that cannot be listed".to_owned(),
+    };
+    let target = target.config.name.clone();
+    Err(RestoreObstacle::WouldRepeat { target, who })
 }
 
 #[cfg(test)]

@@ -12,11 +12,15 @@ use jetsink_base::text::counted;
 use jetsink_config::Settings;
 use jetsink_delivery::{Rejected, StreamAge};
 use jetsink_nats::{Connection, NatsError, replayed};
-use jetsink_pipeline::changes::{Harm, HarmKind, Refusal, Writer, check_writer, hidden_scope};
+use jetsink_pipeline::changes::{
+    Harm, HarmKind, Refusal, Scope, Writer, check_writer, hidden_scope,
+};
+use jetsink_pipeline::reach;
 use jetsink_runner::{Added, Replay};
 use jetsink_sinks_contract::ReadBackError;
 use jetsink_stages::authenticity::Authenticity;
-use jetsink_stages::protection::Protection;
+use jetsink_stages::protection::{HiddenValue, Protection};
+use roaring::RoaringTreemap;
 use tokio_util::sync::CancellationToken;
 
 use super::catch_up::AlreadyStoredMessages;
@@ -25,7 +29,10 @@ use super::gate::{ArchiveTreatment, RestoreGate};
 use super::keyed::{self, ArchivedStream, KeyedTableState};
 use super::scan::{DestinationRequirements, scan};
 use super::spooled::{IS_ENCRYPTED, IS_TRANSFORMED, MAY_BE_TRANSFORMED};
-use super::{RestoreError, RestoreObstacle, RestoreSource, RestoreSummary, as_u64};
+use super::{
+    AcceptedHarms, RestoreError, RestoreObstacle, RestoreSource, RestoreSummary, as_u64,
+    newer_values, repeats,
+};
 use crate::audit::find_lost_commits;
 use crate::pacer::Pacer;
 use crate::progress::{PhaseGuard, ProgressReporter};
@@ -43,6 +50,7 @@ pub struct PipelineRequest {
     pub is_transformed: Option<bool>,
     /// Messages per second, instead of `delivery.rate_limit`.
     pub rate: Option<u32>,
+    pub accepted: AcceptedHarms,
 }
 
 /// What a restore would write. Nothing is written before [`run`](Self::run).
@@ -54,6 +62,8 @@ pub struct PipelinePlan {
     /// it.
     age: Option<StreamAge>,
     catch_up: AlreadyStoredMessages,
+    /// The sequences of the redriven copies that are left out.
+    repeats: RoaringTreemap,
     rate: Option<u32>,
     is_transformed: bool,
     pub warnings: Vec<String>,
@@ -64,27 +74,49 @@ pub struct PipelinePlan {
 pub struct RestoreCounts {
     /// In the sink now. It may have had some of them before.
     pub stored: u64,
-    /// Skipped by the transform.
+    /// Skipped by the transform, or as a copy that repeats its original.
     pub skipped: u64,
     /// Rejected by a check, or refused by the sink.
     pub rejected: u64,
 }
 
-/// A transformed message passes no transform again, and its record does not say what that transform hid.
-fn refuse_skipped_masks(settings: &Settings) -> Result<(), NatsError> {
-    let protected = Protection::of(&settings.gate).values();
-    if protected.hidden.is_empty() {
-        return Ok(());
-    }
-    let harm = Harm {
+/// A transformed message passes no transform again, and its record does not say what that transform hid
+/// or skipped.
+fn refuse_skipped_rules(settings: &Settings) -> Result<(), NatsError> {
+    let protection = Protection::of(&settings.gate);
+    let mut protected = protection.hidden_values(&reach(settings, None, None));
+    // A `payload` that selects fields would be skipped too.
+    let unlisted = protection
+        .values()
+        .hidden
+        .remove_entry(&HiddenValue::UnlistedFields);
+    protected.hidden.extend(unlisted);
+    let harm = |scope, rules: &str, effect: &str| Harm {
         kind: HarmKind::MaskSkipped,
-        scope: hidden_scope(&protected),
-        seen: "the archive has transformed messages, to which the masks of this pipeline cannot be applied"
-            .to_owned(),
-        remedy: "restore an archive of unchanged messages, unless this archive's transform has hidden the same values"
-            .to_owned(),
+        scope,
+        seen: format!(
+            "the archive has transformed messages, to which the {rules} of this pipeline cannot be applied"
+        ),
+        remedy: format!(
+            "restore an archive of unchanged messages, unless this archive's transform has {effect}"
+        ),
     };
-    Ok(Refusal::unless_accepted(vec![harm], settings)?)
+    let mut harms = Vec::new();
+    if !protected.hidden.is_empty() {
+        harms.push(harm(
+            hidden_scope(&protected),
+            "masks",
+            "hidden the same values",
+        ));
+    }
+    if settings.gate.transform.has_filter() {
+        harms.push(harm(
+            Scope::name("filter"),
+            "filters",
+            "skipped the same messages",
+        ));
+    }
+    Ok(Refusal::unless_accepted(harms, settings)?)
 }
 
 impl PipelinePlan {
@@ -149,7 +181,7 @@ impl PipelinePlan {
         let transformed =
             summary.transformed + summary.maybe_transformed * u64::from(is_transformed);
         if transforms && transformed > 0 {
-            refuse_skipped_masks(&settings)?;
+            refuse_skipped_rules(&settings)?;
             let messages = counted(transformed, "transformed message");
             warnings.push(format!(
                 "the transform of this pipeline, with its filters, masks and deletes, is not \
@@ -177,7 +209,20 @@ impl PipelinePlan {
                     .to_owned(),
             );
         } else if !has_start {
-            catch_up = AlreadyStoredMessages::compare(sink, &contents, &mut warnings).await?;
+            // Standard output has no past.
+            let may_repeat = request.accepted.repeats || settings.sink_facts().writes_to_stdout();
+            catch_up =
+                AlreadyStoredMessages::compare(sink, &contents, may_repeat, &mut warnings).await?;
+        }
+        let repeats = Box::pin(repeats::find(sink, &contents)).await?;
+        if !request.accepted.overwrites {
+            let check = newer_values::refuse_in_sink(
+                connection,
+                whole,
+                (&contents, &repeats),
+                transformed > 0,
+            );
+            Box::pin(check).await?;
         }
         warnings.extend(order_warning(&settings, "a restore"));
         let age = archived_stream.age(summary, table);
@@ -187,6 +232,7 @@ impl PipelinePlan {
             gate,
             age,
             catch_up,
+            repeats,
             rate: request.rate,
             is_transformed,
             warnings,
@@ -253,6 +299,10 @@ impl PipelinePlan {
         let phase = PhaseGuard::begin(run.progress, "writing", Some(run.total));
         let mut reader = self.contents.sorted.reader()?;
         while let Some(head) = reader.next_head()? {
+            if self.repeats.contains(head.identity.sequence) {
+                run.written.skipped += 1;
+                continue;
+            }
             let message = self.contents.message(&mut reader, head)?;
             if !run.replay.has_room_for(&message) {
                 run.flush().await?;

@@ -8,7 +8,7 @@ use jetsink_base::clock::{Clock as _, SystemClock};
 use jetsink_base::error::chain;
 use jetsink_base::text::counted;
 use jetsink_jetstream::api::StreamInfo;
-use jetsink_message::envelope::{Origin, bucket_of};
+use jetsink_message::envelope::Origin;
 use jetsink_message::record::{Record, Template};
 use jetsink_nats::{Connection, Requests, StreamReader};
 use jetsink_sinks_nats::RestoreTarget;
@@ -17,7 +17,10 @@ use super::contents::SelectedMessages;
 use super::earlier_copies::{EarlierCopies, durable_name, refuse_removed};
 use super::publisher::{MAX_IN_FLIGHT, RestorePublishError, RestorePublisher};
 use super::scan::{DestinationRequirements, scan};
-use super::{RestoreError, RestoreObstacle, RestoreSource, RestoreSummary, target};
+use super::{
+    AcceptedHarms, RestoreError, RestoreObstacle, RestoreSource, RestoreSummary, newer_values,
+    target,
+};
 use crate::progress::{PhaseGuard, ProgressReporter};
 
 /// The least overhead of a restored message in the stream: the headers that name its origin, and
@@ -37,6 +40,7 @@ pub struct StreamRequest {
     pub rate: Option<u32>,
     /// Whether only one message is in flight at a time, so that no failure can change the order.
     pub is_strict: bool,
+    pub accepted: AcceptedHarms,
 }
 
 /// Where a pipeline that has already stored the originals should resume in the restored stream.
@@ -106,6 +110,14 @@ impl StreamPlan {
             return Err(RestoreObstacle::TransformsTwice(name.clone()).into());
         }
         let mut warnings = contents.warnings();
+        let repeats = contents.redriven.iter();
+        let repeats = repeats.filter(|(original, _)| summary.selected.contains(*original));
+        if let count @ 1.. = repeats.count() {
+            warnings.push(format!(
+                "the archive has {} beside the original, and both are restored",
+                counted(count, "redriven message")
+            ));
+        }
         warnings.extend(target::revival_warnings(
             &target,
             &contents,
@@ -122,13 +134,15 @@ impl StreamPlan {
         let missing = summary.messages - earlier.present.len();
         let bytes = missing.saturating_mul(summary.bytes / summary.messages + ADDED_BYTES);
         warnings.extend(target::check_room(&target, missing, bytes)?);
-        let other_values = target.state.messages.saturating_sub(earlier.present.len());
-        if bucket_of(name).is_some() && other_values > 0 && missing > 0 {
-            warnings.push(format!(
-                "the bucket already has {}, and a restored value replaces the value of its key even if \
-                 that value is newer; to keep them, restore into a new bucket",
-                counted(other_values, "other value")
-            ));
+        if missing > 0 && is_replacement && !request.accepted.repeats {
+            target::refuse_durables(&target, consumers.as_deref(), missing)?;
+        }
+        if missing > 0 && !request.accepted.overwrites {
+            let (target, present) = ((&target, &rules), &earlier.present);
+            Box::pin(newer_values::refuse_in_stream(
+                connection, target, &contents, present,
+            ))
+            .await?;
         }
         if earlier.overtaken > 0 {
             warnings.push(format!(
@@ -142,7 +156,7 @@ impl StreamPlan {
             contents,
             target,
             earlier,
-            consumers,
+            consumers: consumers.map(|all| all.into_iter().map(|info| info.name).collect()),
             warnings,
         })
     }

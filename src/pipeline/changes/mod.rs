@@ -138,6 +138,7 @@ pub async fn check_writer(
     for pipeline in settings.pipelines() {
         if let Some(mut review) = look(connection, &pipeline, PipelineRecord::of_writer).await {
             let mut harms = Box::pin(review.losses()).await;
+            harms.extend(Box::pin(review.exposure_of_writer()).await);
             harms.extend(review.open_gaps());
             harms.extend(review.misreadings());
             harms.extend(Box::pin(review.unapplied_deletes()).await);

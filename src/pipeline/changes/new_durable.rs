@@ -40,6 +40,14 @@ impl Review<'_> {
         harms
     }
 
+    /// What a command would expose that writes in the name of a new durable.
+    pub(super) async fn exposure_of_writer(&self) -> Vec<Harm> {
+        if !self.is_new() {
+            return Vec::new();
+        }
+        self.exposure(&self.neighbours().await)
+    }
+
     async fn neighbours(&self) -> Vec<Neighbour> {
         let consumer = &self.settings.consumer;
         let filters = match &self.durable {

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures_util::future::join_all;
-use jetsink_delivery::{Admitted, Gate, Screened, Skipped};
+use jetsink_delivery::{Admitted, Gate, Received, Screened, Skipped};
 use jetsink_disposition::RetryHistory;
 use jetsink_message::envelope::Identity;
 use tokio::sync::Semaphore;
@@ -110,7 +110,14 @@ impl Checker {
 
     /// Checks the new messages of a batch, and passes rejected messages to the dead-letter queue.
     /// Returns all other messages.
-    pub(super) async fn admit(&self, work: Vec<Work>, threads: CheckThreads) -> Admission {
+    pub(super) async fn admit(&self, mut work: Vec<Work>, threads: CheckThreads) -> Admission {
+        if let Some(bound) = self.context.binding.latest() {
+            let new = work.iter_mut().filter_map(|message| match message {
+                Work::New(received) => Some(received),
+                Work::Again(_) => None,
+            });
+            Received::find_repeats(new, &*bound.watch).await;
+        }
         let mut admission = Admission {
             records: Vec::with_capacity(work.len()),
             log: CheckLog::begin(),

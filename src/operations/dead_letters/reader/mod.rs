@@ -262,6 +262,10 @@ impl LetterReader {
             if !self.is_chosen(&letter) {
                 continue;
             }
+            if (self.selection).leaves_to_others(&letter.summary, &session.pipelines) {
+                self.assembler.tally.of_others += 1;
+                continue;
+            }
             if self.selection.needs_original()
                 && !self
                     .matches_original(session, &letter, message.clone())

@@ -15,6 +15,8 @@ pub struct ReadTally {
     named: [u64; 3],
     /// Dead letters in a later version of the format, and their parts.
     pub newer: u64,
+    /// Dead letters of other pipelines than the configured ones.
+    pub(super) of_others: u64,
     /// Dead letters that lack the payload or the headers that the operator's filter needs.
     pub unsearched: u64,
     /// Dead letters for which the expression of the selection fails.
@@ -81,9 +83,15 @@ impl ReadTally {
         remarks
     }
 
-    /// The remarks about dead letters that the selection could not decide on.
+    /// The remarks about dead letters that the selection has left to others, or could not decide on.
     pub fn search_remarks(&self) -> Vec<String> {
         let mut remarks = Vec::new();
+        if self.of_others > 0 {
+            remarks.push(format!(
+                "left out {} of durables that the configuration does not have; --durable NAME selects them",
+                counted(self.of_others, "dead letter")
+            ));
+        }
         if self.unsearched > 0 {
             remarks.push(format!(
                 "skipped {} whose original cannot be searched: it is not included, or it is \

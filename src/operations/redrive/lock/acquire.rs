@@ -31,7 +31,8 @@ enum Attempt {
     Busy { token: u64 },
 }
 
-/// Returns when the redrive may begin: with the lock, or with a warning that it has none.
+/// Returns when the redrive may begin: with the lock, or with a warning if the operator or the
+/// stream rules it out.
 pub(crate) async fn acquire(
     session: &DlqSession,
     request: &RedriveRequest,
@@ -71,13 +72,9 @@ pub(crate) async fn acquire(
                     AfterFailure::Refuse => {
                         consumer.release().await;
                         return Err(DlqError::refused(format!(
-                            "nothing was sent, since the redrive may not lock the dead-letter stream: {error}. If no other \
+                            "nothing was sent, since the redrive cannot lock the dead-letter stream: {error}. If no other \
                              redrive runs, jetsink dlq redrive --no-lock does without the lock"
                         )));
-                    }
-                    AfterFailure::RunUnlocked => {
-                        consumer.release().await;
-                        break unlocked(session, &stream.config, &error.to_string());
                     }
                 }
             }
@@ -135,28 +132,25 @@ async fn attempt(
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum AfterFailure {
     Retry,
-    RunUnlocked,
-    /// The operator can grant the permission, or decide to do without the lock.
+    /// The operator can remove the cause, or decide to do without the lock.
     Refuse,
     GiveUp,
 }
 
 /// Decides what follows a failed attempt. After another redrive was seen, a server that does not
-/// respond is no reason to run beside it.
+/// respond is no reason to advise `--no-lock`.
 fn after_failure(error: &ApiError, has_seen_other: bool, failing_for: Duration) -> AfterFailure {
-    let is_impossible = matches!(error, ApiError::Refused(_));
+    let is_final = matches!(error, ApiError::Denied(_) | ApiError::Refused(_));
     // An import or a leaf link that leaves a subject out reports no denial.
     let is_left_out = matches!(error, ApiError::NoResponders(_)) && !has_seen_other;
-    if matches!(error, ApiError::Denied(_)) {
+    if is_final || is_left_out {
         AfterFailure::Refuse
-    } else if is_impossible || is_left_out {
-        AfterFailure::RunUnlocked
     } else if failing_for < FAILURE_TIMEOUT {
         AfterFailure::Retry
     } else if has_seen_other {
         AfterFailure::GiveUp
     } else {
-        AfterFailure::RunUnlocked
+        AfterFailure::Refuse
     }
 }
 
@@ -251,18 +245,18 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_server_never_lets_a_redrive_run_beside_one_that_it_has_seen() {
-        use AfterFailure::{GiveUp, Refuse, Retry, RunUnlocked};
+    fn a_failed_lock_never_lets_a_redrive_run() {
+        use AfterFailure::{GiveUp, Refuse, Retry};
         // At first and after the timeout; alone, and then with another redrive.
         for (error, expected) in [
             (ApiError::Denied(String::new()), [Refuse; 4]),
             (
                 ApiError::NoResponders(String::new()),
-                [RunUnlocked, RunUnlocked, Retry, GiveUp],
+                [Refuse, Refuse, Retry, GiveUp],
             ),
             (
                 ApiError::TimedOut(String::new()),
-                [Retry, RunUnlocked, Retry, GiveUp],
+                [Retry, Refuse, Retry, GiveUp],
             ),
         ] {
             let decided = [false, true].map(|has_seen_other| {

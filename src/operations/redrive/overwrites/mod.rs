@@ -29,6 +29,7 @@ use tokio::time::Instant;
 use self::conflict::OverwriteConflict;
 use self::newer_messages::NewerMessageCheck;
 pub(super) use self::survey::survey;
+pub(crate) use self::targets::Targets;
 use self::versions::{TargetVersions, TargetWrite, version_of};
 use super::pass::PendingLetter;
 use super::recipients::advice_against_copy;

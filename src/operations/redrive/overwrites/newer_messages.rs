@@ -77,7 +77,8 @@ impl NewerMessageCheck {
         request: &RedriveRequest,
         settings: &Settings,
     ) -> Result<Option<Self>, DlqError> {
-        let Some(targets) = Targets::of(settings)? else {
+        let targets = Targets::of(settings).map_err(|error| DlqError::refused(chain(&error)))?;
+        let Some(targets) = targets else {
             return Ok(None);
         };
         let consumer = &settings.consumer;
@@ -172,7 +173,7 @@ impl NewerMessageCheck {
                 path,
                 accepted,
                 is_partial: targets.sink.is_partial(),
-                are_targets_exact: targets.unknown.is_none(),
+                are_targets_exact: targets.are_exact(),
                 evicts_by_target: evicts_by_subject && targets.sink.follows_from_subject(),
             }),
             targets,

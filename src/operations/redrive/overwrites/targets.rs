@@ -1,29 +1,28 @@
 //! Computes the *target* of a message: a hash of what its write replaces, such as a row or a key.
 //! Where the targets are not known, all messages count as having the same one.
 
-use jetsink_base::error::chain;
 use jetsink_config::Settings;
 use jetsink_message::envelope::Envelope;
 use jetsink_message::record::Record;
 use jetsink_pipeline::sink_of;
 use jetsink_sinks_contract::{LastWriteWins, LateWrite};
+use jetsink_stages::GateError;
 
 use super::conflict::UnknownTargets;
-use crate::dead_letters::DlqError;
 use crate::preview::{PreviewKeys, PreviewOutcome, PreviewStages, Previewer, SinkCheck};
 
 /// How the target of a message is computed.
-pub(super) struct Targets {
+pub(crate) struct Targets {
     /// Applies the pipeline's transform, on whose result the target depends.
     previewer: Option<Previewer>,
-    pub(super) sink: Box<dyn LastWriteWins>,
+    pub(crate) sink: Box<dyn LastWriteWins>,
     /// Set if different targets can look equal.
     pub(super) unknown: Option<UnknownTargets>,
 }
 
 impl Targets {
     /// `None` if the last write does not win in the pipeline's sink.
-    pub(super) fn of(settings: &Settings) -> Result<Option<Self>, DlqError> {
+    pub(crate) fn of(settings: &Settings) -> Result<Option<Self>, GateError> {
         let table = sink_of(settings);
         let overwriting = table.abilities().overwriting;
         let late_write = settings.sink_facts().late_write;
@@ -47,7 +46,7 @@ impl Targets {
             targets.unknown.get_or_insert(UnknownTargets::Secret);
             open(PreviewKeys::SignaturesOnly)
         });
-        targets.previewer = Some(previewer.map_err(|error| DlqError::refused(chain(&error)))?);
+        targets.previewer = Some(previewer?);
         Ok(Some(targets))
     }
 
@@ -57,6 +56,10 @@ impl Targets {
             sink: Box::new(|_: &Record| Some(0)),
             unknown: Some(cause),
         }
+    }
+
+    pub(crate) const fn are_exact(&self) -> bool {
+        self.unknown.is_none()
     }
 
     /// Whether nothing at all is known about the targets.
@@ -76,7 +79,7 @@ impl Targets {
 
     /// Returns the message as the sink would get it, or `None` if the transform skips or rejects
     /// it.
-    pub(super) fn transformed(&self, message: Envelope) -> Option<Record> {
+    pub(crate) fn transformed(&self, message: Envelope) -> Option<Record> {
         let Some(previewer) = &self.previewer else {
             return Some(Record::new(message));
         };

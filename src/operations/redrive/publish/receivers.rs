@@ -51,7 +51,7 @@ impl CopyPublisher {
         }
         if !self.options.accepts_repeats()
             && letter.stream.as_ref() == Some(stream)
-            && self.audience.was_loaded_again(pass.session, letter).await
+            && self.audience.was_loaded_again(letter).await
         {
             let mut parts = vec![LOADED_AGAIN.to_owned()];
             parts.extend(self.advise_direct(pass, letter));
@@ -127,12 +127,17 @@ impl CopyPublisher {
         }
         let pipelines = &pass.session.pipelines;
         let is_harmful = |repeat: &Repeat| !self.skips.skips_repeat(pipelines, repeat, copy);
-        let Some(Repeat { durable, .. }) = repeats.into_iter().find(is_harmful) else {
-            return Ok(());
+        let repeat = repeats.into_iter().find(is_harmful);
+        let cause = match (repeat, self.audience.unlisted(route)) {
+            (Some(Repeat { durable, .. }), _) => format!(
+                "durable {durable} gets the original too, and would get the message a second time"
+            ),
+            (None, Some(stream)) => format!(
+                "the consumers of stream {stream} cannot be listed, so others may get the message a second time"
+            ),
+            (None, None) => return Ok(()),
         };
-        let mut parts = vec![format!(
-            "durable {durable} gets the original too, and would get the message a second time"
-        )];
+        let mut parts = vec![cause];
         if is_from_watcher(pass.session, letter) {
             parts.extend(FOR_APPLICATIONS.map(str::to_owned));
         }

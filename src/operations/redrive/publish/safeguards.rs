@@ -26,7 +26,7 @@ impl CopyPublisher {
         for stream in route.streams.iter().map(String::as_str).chain(target) {
             if !self.searched_streams.contains(stream) {
                 self.searched_streams.insert(stream.to_owned());
-                let consumers = self.audience.consumers(pass.session, stream).await;
+                let consumers = self.audience.consumers(stream).await;
                 let consumers = Vec::from_iter(consumers.cloned());
                 pass.check_recorded(stream, &consumers).await?;
             }

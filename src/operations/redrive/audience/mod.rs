@@ -4,27 +4,27 @@
 //! matching filter gets that copy. For a durable that gets the original too, the copy is a
 //! *repeat*, unless it replaces a dead letter of that durable.
 
+mod reach;
+mod warnings;
+
 use std::collections::BTreeMap;
 
 use jetsink_base::clock::Timestamp;
-use jetsink_base::text::{counted, on_one_line};
 use jetsink_dead_letter::Summary;
 use jetsink_jetstream::api::{ConsumerInfo, nanoseconds};
 use jetsink_jetstream::preflight::FetchResult;
 use jetsink_nats::FactsReader;
 use roaring::RoaringTreemap;
 
+use self::reach::{gets_both, is_in_later_load};
 use super::destinations::CopyRoute;
-use super::letter_index::{LetterIndex, identity};
-use crate::audit::DurableStart;
+use super::letter_index::LetterIndex;
 use crate::dead_letters::DlqError;
 use crate::dead_letters::selection::ChosenLetters;
 use crate::dead_letters::session::DlqSession;
 
 /// The most streams whose consumers are listed.
 const MAX_STREAMS: usize = 4096;
-/// The most durables of a stream that a warning names.
-const MAX_NAMED_DURABLES: usize = 10;
 
 /// The consumers of the streams that a redrive publishes to.
 #[derive(Debug)]
@@ -75,12 +75,8 @@ impl Audience {
     }
 
     /// Returns the consumers of a stream, or none if they cannot be listed.
-    pub(super) async fn consumers(
-        &mut self,
-        session: &DlqSession,
-        stream: &str,
-    ) -> impl Iterator<Item = &ConsumerInfo> {
-        self.list(session, stream).await;
+    pub(super) async fn consumers(&mut self, stream: &str) -> impl Iterator<Item = &ConsumerInfo> {
+        self.list(stream).await;
         let receivers = self.streams.get(stream).into_iter().flatten().flatten();
         receivers.map(|receiver| &receiver.info)
     }
@@ -94,7 +90,7 @@ impl Audience {
     ) -> Result<Vec<Repeat>, DlqError> {
         let mut repeats = Vec::new();
         for stream in &route.streams {
-            self.list(session, stream).await;
+            self.list(stream).await;
             let receivers = self.streams.get_mut(stream).into_iter().flatten().flatten();
             let others = receivers
                 .filter(|receiver| gets_both(&receiver.info, stream, letter, &route.subject));
@@ -119,14 +115,16 @@ impl Audience {
         Ok(repeats)
     }
 
+    /// The first stream of the route whose consumers cannot be listed. Call [`add`](Self::add) before.
+    pub(super) fn unlisted<'a>(&self, route: &'a CopyRoute) -> Option<&'a String> {
+        let mut streams = route.streams.iter();
+        streams.find(|stream| self.streams.get(*stream).is_none_or(Option::is_none))
+    }
+
     /// Whether `--load-again` has given the letter's durable the original again since the rejection.
-    pub(super) async fn was_loaded_again(
-        &mut self,
-        session: &DlqSession,
-        letter: &Summary,
-    ) -> bool {
+    pub(super) async fn was_loaded_again(&mut self, letter: &Summary) -> bool {
         let stream = letter.stream.as_deref().unwrap_or_default();
-        self.list(session, stream).await;
+        self.list(stream).await;
         let durable = self.receiver(stream, letter);
         durable.is_some_and(|durable| is_in_later_load(&durable.info, letter))
     }
@@ -160,23 +158,6 @@ impl Audience {
         receivers.is_some_and(|receivers| !receivers.iter().any(is_same))
     }
 
-    /// Names, once, the durables that copies are repeats for. `consequence` ends each sentence.
-    pub(super) fn warn_of_repeats(&mut self, session: &DlqSession, consequence: &str) {
-        if std::mem::replace(&mut self.has_warned_of_repeats, true) {
-            return;
-        }
-        for (stream, receivers) in &self.streams {
-            let repeating = receivers.iter().flatten();
-            let repeating = repeating.filter(|receiver| !receiver.repeated.is_empty());
-            for receiver in repeating.take(MAX_NAMED_DURABLES) {
-                let warning = repeat_warning(session, stream, receiver);
-                session
-                    .reporter
-                    .warn(&on_one_line(&(warning + consequence)));
-            }
-        }
-    }
-
     /// Returns a reason why the letter's durable may have missed the copy that an earlier redrive
     /// stored at `copied_at`, perhaps for another pipeline's letter.
     pub(super) fn doubts_earlier_copy(
@@ -206,20 +187,15 @@ impl Audience {
         receivers.find(|receiver| Some(&receiver.info.name) == letter.consumer.as_ref())
     }
 
-    /// Lists the consumers of a stream once. Warns if that fails.
-    async fn list(&mut self, session: &DlqSession, stream: &str) {
+    /// Lists the consumers of a stream once.
+    async fn list(&mut self, stream: &str) {
         if self.streams.contains_key(stream) || self.streams.len() >= MAX_STREAMS {
             return;
         }
         let consumers = match self.reader.consumers(stream).await {
             FetchResult::Found(consumers) => Some(consumers),
             FetchResult::Missing | FetchResult::NotAsked => Some(Vec::new()),
-            FetchResult::Unseen(_) => {
-                session.reporter.warn(&on_one_line(&format!(
-                    "the consumers of stream {stream} cannot be listed, so others may get the redriven messages a second time"
-                )));
-                None
-            }
+            FetchResult::Unseen(_) => None,
         };
         let receiver = |info| ReceivingConsumer {
             info,
@@ -228,110 +204,5 @@ impl Audience {
         };
         let receivers = consumers.map(|all| all.into_iter().map(receiver).collect());
         self.streams.insert(stream.to_owned(), receivers);
-    }
-}
-
-/// Whether a consumer of `stream` is another durable than the letter's, and gets both its original
-/// and a copy with this subject.
-fn gets_both(consumer: &ConsumerInfo, stream: &str, letter: &Summary, subject: &str) -> bool {
-    let config = &consumer.config;
-    let is_source = letter.stream.as_deref() == Some(stream);
-    let is_own = if is_source {
-        // A letter that names no durable can be from any of them.
-        letter
-            .consumer
-            .as_ref()
-            .is_none_or(|own| *own == consumer.name)
-    } else {
-        // The server's own durable, through which the letter's stream reads this one.
-        config.ack_policy == "flow_control"
-    };
-    if is_own || config.durable_name.is_empty() {
-        return false;
-    }
-    // The message returns to its partition, where the partitions of other pipelines get it too.
-    let partition = letter.consumer.as_deref();
-    let partition = partition.and_then(super::partition_of_durable);
-    let delivers = |subject: &str| {
-        config.delivers(subject)
-            || partition.is_some_and(|partition| config.delivers(&format!("{partition}.{subject}")))
-    };
-    let starts_later = identity(letter)
-        .is_some_and(|original| is_source && DurableStart::is_after(consumer, original));
-    delivers(subject) && delivers(&letter.subject) && !starts_later
-}
-
-fn is_in_later_load(durable: &ConsumerInfo, letter: &Summary) -> bool {
-    let loaded_at = Timestamp(nanoseconds(&durable.created));
-    durable.load_end().is_some()
-        && letter.failed_at.is_some_and(|time| time < loaded_at)
-        && identity(letter).is_some_and(|original| !DurableStart::is_after(durable, original))
-}
-
-fn repeat_warning(session: &DlqSession, stream: &str, receiver: &ReceivingConsumer) -> String {
-    let durable = &receiver.info.name;
-    let pipeline = session.pipelines.of_durable(stream, durable);
-    let who = match pipeline.and_then(|pipeline| pipeline.name.as_ref()) {
-        Some(name) => format!("pipeline {name}"),
-        None => format!("durable {durable}"),
-    };
-    let can_skip = pipeline.is_some_and(|pipeline| pipeline.settings().gate.transform.can_skip());
-    let exception = if can_skip {
-        ", unless its keep condition skips them"
-    } else {
-        ""
-    };
-    let messages = counted(receiver.repeated.len(), "message");
-    format!("with these copies, {who} gets {messages} a second time{exception}")
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::{Value, json};
-
-    use super::*;
-
-    fn consumer(changes: &Value) -> ConsumerInfo {
-        let mut config = json!({ "durable_name": "other", "deliver_policy": "all" });
-        let fields = config.as_object_mut().unwrap();
-        fields.extend(changes.as_object().unwrap().clone());
-        let position = json!({ "consumer_seq": 1, "stream_seq": 9 });
-        serde_json::from_value(json!({
-            "name": config["durable_name"], "stream_name": "S", "created": "2026-01-01T00:00:00Z",
-            "config": config, "delivered": position, "ack_floor": position,
-        }))
-        .unwrap()
-    }
-
-    #[test]
-    fn only_another_durable_whose_filter_and_start_cover_both_messages_counts() {
-        let letter = Summary {
-            stream: Some("S".into()),
-            consumer: Some("own".into()),
-            subject: "a.new".into(),
-            stream_sequence: Some(7),
-            stored_at: Some(Timestamp(1)),
-            ..Summary::default()
-        };
-        let from = |first| json!({ "deliver_policy": "by_start_sequence", "opt_start_seq": first });
-        for (changes, subject, expected) in [
-            (json!({}), "a.new", true),
-            (json!({}), "a.retry", true),
-            (json!({ "durable_name": "own" }), "a.new", false),
-            (json!({ "durable_name": "" }), "a.new", false),
-            (json!({ "filter_subject": "a.new" }), "a.retry", false),
-            (json!({ "filter_subject": "a.retry" }), "a.retry", false),
-            (from(7), "a.new", true),
-            (from(8), "a.new", false),
-            (json!({ "deliver_policy": "new" }), "a.new", false),
-            (
-                json!({ "deliver_policy": "last_per_subject" }),
-                "a.new",
-                true,
-            ),
-        ] {
-            let found = gets_both(&consumer(&changes), "S", &letter, subject);
-            assert_eq!(found, expected, "{changes} {subject}");
-        }
     }
 }
