@@ -11,6 +11,7 @@ mod export;
 mod first_steps;
 pub(crate) mod folder;
 mod input_files;
+mod late_writes;
 mod message_tools;
 mod protobuf_columns;
 mod restore;

@@ -139,7 +139,8 @@ async fn a_locked_or_unknown_pipeline_keeps_its_letters_and_the_others_go_on() {
         &["redrive", "-c", &folder, "--through-pipeline", "--yes"],
     )
     .await;
-    assert_eq!(ran.text(), "redriven 3, kept 2\n", "{ran:?}");
+    assert_eq!(ran.text(), "redriven 3, kept 1\n", "{ran:?}");
+    assert!(ran.err.contains("left out 1 dead letter"), "{ran:?}");
     let advice =
         format!("rename {folder}/w.toml to {folder}/w.toml.off and send the daemon SIGHUP");
     assert!(ran.code == Some(1) && ran.err.contains(&advice), "{ran:?}");

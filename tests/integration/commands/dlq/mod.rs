@@ -10,6 +10,7 @@ mod idempotency_keys;
 mod incident;
 mod init;
 mod interrupted;
+mod later_readers;
 pub(crate) mod list;
 mod lock;
 mod lost_connection;

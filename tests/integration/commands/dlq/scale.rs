@@ -258,7 +258,16 @@ async fn a_user_who_may_not_create_a_consumer_lists_many_letters() {
     settings.set("dead_letter.stream", "DLQ");
     let block = r#"permissions: { publish: { deny: ["$JS.API.CONSUMER.>"] } }"#;
     restricted(&mut sandbox, &mut settings, block).await;
-    let words = ["dlq", "ls", "--format", "json", "--stream", "DLQ"];
+    let words = [
+        "dlq",
+        "ls",
+        "--format",
+        "json",
+        "--stream",
+        "DLQ",
+        "--durable",
+        "old",
+    ];
     let listed = sandbox.run(&settings, &words).await.assert_success();
     assert_eq!(listed.err, "");
     assert_eq!(listed.lines().len(), 6000);

@@ -52,11 +52,8 @@ async fn a_pipeline_takes_only_the_letters_of_its_own_durable() {
         asked.err.contains("redrive 1 dead letter of DLQ"),
         "{asked:?}"
     );
-    for words in [
-        &["--yes"][..],
-        &["2", "--yes"],
-        &["--durable", "billing", "--yes"],
-    ] {
+    through(&["--yes"]).await.assert_success();
+    for words in [&["2", "--yes"][..], &["--durable", "billing", "--yes"]] {
         let ran = through(words).await;
         assert!(
             ran.code == Some(1) && ran.err.contains("2: kept: it is from durable billing"),
@@ -67,11 +64,41 @@ async fn a_pipeline_takes_only_the_letters_of_its_own_durable() {
         (sequences(&rig.sink()), rig.dead_letters().await),
         (vec![1], vec![2])
     );
-    through(&["--durable", "w", "--yes"]).await.assert_success();
 }
 
 #[tokio::test]
-async fn the_other_commands_take_all_letters_and_name_the_durables() {
+async fn a_configuration_selects_its_own_letters_unless_they_are_named() {
+    let (rig, file) = shared().await;
+    let run = async |line: &str| {
+        let words = Vec::from_iter(line.split(' ').chain(["-c", &file]));
+        dlq(&rig.server, &words).await.assert_success()
+    };
+    for line in [
+        "ls",
+        "stats",
+        "tail --no-follow",
+        "export",
+        "redrive --dry-run --allow-repeats",
+        "ls --sequence 1..",
+    ] {
+        let ran = run(line).await;
+        assert!(!ran.text().contains("billing"), "{line}: {ran:?}");
+        assert!(
+            ran.err.contains("left out 1 dead letter"),
+            "{line}: {ran:?}"
+        );
+    }
+    for line in ["ls --durable billing", "show 2", "export 2"] {
+        assert!(run(line).await.text().contains("billing"), "{line}");
+    }
+    run("discard --all --because x --yes").await;
+    assert_eq!(rig.dead_letters().await, [2]);
+    run("discard 2 --because x --yes").await;
+    assert!(rig.dead_letters().await.is_empty());
+}
+
+#[tokio::test]
+async fn a_command_names_the_durables_of_its_letters_if_there_are_several() {
     let (rig, file) = shared().await;
     let (export, audit) = (rig.folder().join("letters"), rig.folder().join("audit"));
     let (export, audit) = (export.to_str().unwrap(), audit.to_str().unwrap());
@@ -93,7 +120,9 @@ async fn the_other_commands_take_all_letters_and_name_the_durables() {
         &["import", export, "--yes"],
         &["redrive", "--yes", "--allow-repeats"],
     ] {
-        let ran = dlq(&rig.server, &[words, &["-c", &file]].concat()).await;
+        let both = ["--durable", "w", "--durable", "billing"];
+        let both = if words[0] == "import" { &[][..] } else { &both };
+        let ran = dlq(&rig.server, &[words, both, &["-c", &file]].concat()).await;
         assert!(ran.err.contains(BOTH), "{words:?}: {ran:?}");
     }
     assert_eq!(

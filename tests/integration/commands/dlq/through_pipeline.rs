@@ -287,7 +287,7 @@ async fn letters_of_other_streams_are_not_this_pipelines() {
     let file = write(&rig, "own.toml", &rig.settings());
     let ran = dlq(
         &rig.server,
-        &["redrive", "-c", &file, "--through-pipeline", "--yes"],
+        &["redrive", "1", "-c", &file, "--through-pipeline", "--yes"],
     )
     .await;
     assert!(

@@ -39,7 +39,7 @@ async fn after_a_signal_each_message_arrives_once() {
     let endpoint = Endpoint::start();
     let shell = shell_with_archive(&endpoint).await;
     endpoint.slow_down(Duration::from_secs(1));
-    let restore = shell.start(&format!("exec {RESTORE} -c hook.toml"));
+    let restore = shell.start(&format!("exec {RESTORE} --allow-repeats -c hook.toml"));
     eventually_promptly("the restore has begun", async || {
         ensure(!endpoint.accepted().is_empty(), restore.log())
     })

@@ -150,7 +150,7 @@ async fn no_start_is_advised_that_could_skip_other_messages() {
     fs::write(shell.path("archive/tuesday.json"), "{}").unwrap();
     shell.publish("orders.new", 1).await;
     let ran = shell
-        .run("jetsink restore --from archive --to ORDERS --yes")
+        .run("jetsink restore --from archive --to ORDERS --overwrite --yes")
         .await;
     assert_ended(&ran, 0, "tuesday.json");
     assert!(!ran.err.contains("--from-sequence"), "{}", ran.err);
@@ -230,21 +230,6 @@ async fn a_table_warns_only_if_it_is_ahead_of_its_restored_bucket() {
         let log = run_mirror(&shell).await.err;
         assert_eq!(log.contains("differs from the bucket"), is_ahead, "{log}");
     }
-}
-
-#[tokio::test]
-async fn a_restore_warns_before_it_replaces_the_values_of_a_bucket() {
-    let mut shell = Shell::new(ServerKind::New).await;
-    create_bucket(&shell).await;
-    put(&shell, "a", 1).await;
-    shell.run(BUCKET_ARCHIVE).await.assert_success();
-    shell.lose_cluster().await;
-    create_bucket(&shell).await;
-    let preview = "jetsink restore --from stock --to KV_stock --dry-run";
-    let empty = shell.run(preview).await.assert_success();
-    assert!(!empty.err.contains("other value"), "{}", empty.err);
-    put(&shell, "a", 2).await;
-    assert_ended(&shell.run(preview).await, 0, "already has 1 other value");
 }
 
 #[tokio::test]

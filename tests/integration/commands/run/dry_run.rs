@@ -305,7 +305,7 @@ async fn credentials_are_hidden_and_the_rest_is_shown() {
     fs::write(shell.path("headers"), "X-Tenant: canary").unwrap();
     fs::write(shell.path("order"), ORDER).unwrap();
     let secret_url = format!("http://[redacted]@{address}/[redacted]/17?[redacted]");
-    let written_url = format!("http://{address}/hooks/[redacted]?key=[redacted]&db=shop");
+    let written_url = format!("http://{address}/[redacted]/[redacted]?key=[redacted]&db=shop");
     for (sink, expected) in [
         (
             "type = 'http'\n[sink.http]\nurl_file = 'url'\nheaders_file = 'headers'\nsigning_secret_env = 'SIGNING'\n\
@@ -340,7 +340,7 @@ async fn credentials_are_hidden_and_the_rest_is_shown() {
             ],
         ),
         (
-            "file.directory = 'archive'\n[[transform.rules]]\nremove = ['payload.total']",
+            "file = { directory = 'archive', keep_headers = ['Authorization'] }\n[[transform.rules]]\nremove = ['payload.total']",
             &[("record", "[redacted]")],
         ),
     ] {

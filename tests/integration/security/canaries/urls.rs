@@ -181,7 +181,7 @@ async fn no_secret_reaches_the_record_in_the_durable() {
                 .unset("sink.exec.url")
                 .set("sink.exec.command", command);
         }
-        let rule = "[{ when = 'headers.Key == \"CANARY\"', set.'payload.a?' = '\"CANARY\"' }]";
+        let rule = "[{ when = 'headers.Key == \"CANARY\"', set.'payload.a?' = '\"CANARY\"' }, {}]";
         settings
             .set("transform.rules", rule.parse::<toml::Value>().unwrap())
             .set("dead_letter.include_payload", true)

@@ -103,8 +103,11 @@ impl Shop {
     }
 
     async fn restore(&self, name: &str) {
-        self.with_archive("restore --to SRC --yes --from", name)
-            .await;
+        self.with_archive(
+            "restore --to SRC --allow-repeats --overwrite --yes --from",
+            name,
+        )
+        .await;
     }
 
     async fn replace_stream(&self, name: &str) {

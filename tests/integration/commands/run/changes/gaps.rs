@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::support::{
     EMAIL, MASKED, RUN, Service, TO_TABLE, accepting, concurrently, emails, entry, init, order,
-    refused, set, shell_with_orders, shell_with_stream, stored, succeeds,
+    refused, select, set, shell_with_orders, shell_with_stream, stored, succeeds,
 };
 
 const UNMASKED: &str = "subjects_unmasked";
@@ -147,4 +147,58 @@ async fn an_interest_stream_gets_the_durable_before_the_refusal() {
     close_gap(&shell);
     succeeds(&shell, RUN).await;
     assert_eq!(emails(&shell, "a.db"), [MASKED, EMAIL]);
+}
+
+#[tokio::test]
+async fn a_pipeline_holds_at_a_message_that_fails_every_when_or_moves_past_its_mask() {
+    let conditional = "{ when = 'payload.id != 3', mask = ['payload.email'] }";
+    let wrapping = |paths: &str| {
+        let payload = "payload.id == 3 ? {\"order\": json.decode(payload)} : json.decode(payload)";
+        format!("[{{ payload = '{payload}', mask = [{paths}] }}]")
+    };
+    let cases = [
+        (
+            UNMASKED,
+            format!("[{conditional}]"),
+            Some(format!("[{conditional}, {{ mask = ['payload.email'] }}]")),
+        ),
+        (
+            "mask_bypassed",
+            wrapping("'payload.email'"),
+            Some(wrapping("'payload.email', 'payload.order.email'")),
+        ),
+        ("mask_bypassed", wrapping("'payload.email'"), None),
+    ];
+    concurrently(cases.map(async |(name, rules, corrected)| {
+        let shell = shell_with_orders(ServerKind::New).await;
+        init(&shell, TO_TABLE).await;
+        succeeds(&shell, RUN).await;
+        set(&shell, "transform.rules", &rules);
+        for _ in 2..=4 {
+            order(&shell, "orders.eu").await;
+        }
+        let service = Service::start(&shell, "");
+        let listed = service.holds(name).await;
+        assert_eq!(stored(&shell, "a.db"), [1, 2]);
+
+        match &corrected {
+            Some(rules) => set(&shell, "transform.rules", rules),
+            None => set(&shell, "consumer.accept", &format!("['{listed}']")),
+        }
+        service.signal_reload();
+        shell.client.drained("ORDERS", "d").await;
+        service.stop().await;
+        let sql = "SELECT stream_sequence FROM orders WHERE payload LIKE '%@%'";
+        let plain: Vec<i64> = select(&shell, "a.db", sql);
+        assert_eq!(
+            plain,
+            if corrected.is_some() {
+                &[1][..]
+            } else {
+                &[1, 3]
+            }
+        );
+        assert_eq!(stored(&shell, "a.db"), [1, 2, 3, 4]);
+    }))
+    .await;
 }

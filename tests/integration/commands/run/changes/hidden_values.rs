@@ -102,7 +102,7 @@ async fn a_letter_redacts_the_usual_and_the_listed_headers_and_those_of_a_reload
 }
 
 #[tokio::test]
-async fn a_table_omits_credentials_that_nobody_names_and_an_archive_keeps_them() {
+async fn a_table_omits_credentials_that_nobody_names() {
     let shell = Shell::new(ServerKind::New).await;
     publish_with_headers(&shell, r#"{"id":1}"#).await;
     let run = format!("{RUN} --stream ORDERS");
@@ -133,11 +133,6 @@ async fn a_table_omits_credentials_that_nobody_names_and_an_archive_keeps_them()
         select::<String>(&shell, "c.db", "SELECT login FROM orders"),
         ["1"]
     );
-    succeeds(
-        &shell,
-        &format!("{run} --to archive && grep -rq Authorization archive"),
-    )
-    .await;
 }
 
 #[tokio::test]

@@ -78,13 +78,15 @@ async fn try_loss(name: &str, strong: &str, weak: &str) {
 
 #[tokio::test]
 async fn a_lost_mask_is_refused_until_it_is_restored_or_accepted() {
-    let cases = [
-        (MASKS, ""),
-        (MASKS, SHADOWED),
-        (MASKS, MOVED),
-        (SELECTS, ""),
-    ];
+    let cases = [(MASKS, ""), (MASKS, SHADOWED), (SELECTS, "")];
     concurrently(cases.map(|(strong, weak)| try_loss("mask_lost", strong, weak))).await;
+}
+
+#[tokio::test]
+async fn a_new_payload_that_moves_a_masked_value_is_refused_before_its_first_message() {
+    let shell = protected_pipeline(MASKS).await;
+    protect(&shell, MOVED);
+    refused(&shell, RUN, "mask_lost").await;
 }
 
 #[tokio::test]

@@ -7,8 +7,8 @@ use serde_json::json;
 
 use super::holds::Disk;
 use super::support::{
-    RUN, concurrently, execute, goes_on, order, refused, shell_with_orders, shell_with_stream,
-    stored, succeeds,
+    MASK, MASKED, RUN, TO_TABLE, concurrently, emails, execute, goes_on, order, pipeline, refused,
+    shell_with_orders, shell_with_stream, stored, succeeds,
 };
 use crate::guides::table_recipes::database::Database;
 
@@ -130,4 +130,16 @@ async fn a_restore_fills_the_lost_table_of_a_stream_that_deletes_settled_message
     succeeds(&shell, RESTORE).await;
     goes_on(&shell, RUN).await;
     assert_eq!(stored(&shell, "a.db"), [1, 2]);
+}
+
+#[tokio::test]
+async fn a_restore_in_the_name_of_a_new_durable_keeps_the_masks_of_its_destination() {
+    let shell = pipeline(&format!("{TO_TABLE} {MASK}")).await;
+    order(&shell, "orders.eu").await;
+    let prepare = "jetsink export --stream ORDERS > a.ndjson && \
+        jetsink init --stream ORDERS --durable other --to sqlite:a.db -o other.toml";
+    succeeds(&shell, prepare).await;
+    let restore = "jetsink restore --from a.ndjson -c other.toml --through-pipeline --yes";
+    refused(&shell, restore, "mask_lost").await;
+    assert_eq!(emails(&shell, "a.db"), [MASKED]);
 }

@@ -72,7 +72,7 @@ pub(super) async fn order(shell: &Shell, subject: &str) {
     shell.client.publish(subject, order.to_string()).await;
 }
 
-pub(super) async fn succeeds(shell: &Shell, line: &str) -> CommandOutput {
+pub(crate) async fn succeeds(shell: &Shell, line: &str) -> CommandOutput {
     let ran = shell.run(line).await;
     assert_eq!(ran.code, Some(0), "{line}: {}", ran.combined());
     ran
@@ -85,7 +85,7 @@ pub(super) async fn goes_on(shell: &Shell, line: &str) -> CommandOutput {
 }
 
 /// Runs independent cases side by side. A failure hides no other one.
-pub(super) fn concurrently(
+pub(crate) fn concurrently(
     cases: impl IntoIterator<Item: Future<Output = ()>>,
 ) -> impl Future<Output = ()> {
     let cases = cases.into_iter().map(Box::pin);
@@ -144,14 +144,14 @@ pub(super) fn durable_in(shell: &Shell, file: &str) -> String {
 }
 
 /// Changes `a.db`.
-pub(super) fn execute(shell: &Shell, sql: &str) {
+pub(crate) fn execute(shell: &Shell, sql: &str) {
     let database = Connection::open(shell.path("a.db")).unwrap();
     database.busy_timeout(DEADLINE).unwrap();
     database.execute_batch(sql).unwrap();
 }
 
 /// The first column of a query in an existing SQLite file.
-pub(super) fn select<T: FromSql>(shell: &Shell, file: &str, sql: &str) -> Vec<T> {
+pub(crate) fn select<T: FromSql>(shell: &Shell, file: &str, sql: &str) -> Vec<T> {
     let flags = OpenFlags::SQLITE_OPEN_READ_WRITE;
     let database = Connection::open_with_flags(shell.path(file), flags).unwrap();
     database.busy_timeout(DEADLINE).unwrap();
@@ -172,7 +172,7 @@ pub(super) fn emails(shell: &Shell, file: &str) -> Vec<String> {
 }
 
 /// The ids of the orders that the endpoint has got below this path, sorted, with repeats.
-pub(super) fn received(endpoint: &Endpoint, path: &str) -> Vec<i64> {
+pub(crate) fn received(endpoint: &Endpoint, path: &str) -> Vec<i64> {
     let mut requests = endpoint.accepted();
     requests.retain(|request| request.target.contains(path));
     let orders = requests.iter().map(|request| {
