@@ -15,6 +15,7 @@ use std::fmt;
 use std::time::Duration;
 
 use jetsink_base::error::chain;
+use jetsink_base::reason::ReasonCode;
 use jetsink_base::text::counted;
 use jetsink_config::Settings;
 use jetsink_delivery::Rejection;
@@ -202,7 +203,16 @@ impl SampleTrial {
         let sampled = counted(self.all.messages(), "sampled message");
         let mut counts = vec![format!("{sampled}: {}", self.all)];
         let mut mismatches = Vec::new();
+        let mut refusals = Vec::new();
         for (reason, (count, detail)) in &self.rejections {
+            if *reason == ReasonCode::MaskBypassed.as_str() {
+                refusals.push(Finding::refusal(
+                    Code::SubjectUnmasked,
+                    format!("the pipeline would hold at {count} of {sampled}: {detail}"),
+                    "hide the path that the value has after payload too",
+                ));
+                continue;
+            }
             mismatches.push(format!(
                 "{count} of {sampled} would be rejected as {reason}, such as: {detail}"
             ));
@@ -261,6 +271,7 @@ impl SampleTrial {
             .map(|text| Finding::info(Code::SampleMismatch, text));
         counts
             .chain(mismatches)
+            .chain(refusals)
             .chain(self.table_warnings.clone())
             .collect()
     }

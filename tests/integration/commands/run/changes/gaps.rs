@@ -177,6 +177,11 @@ async fn a_pipeline_holds_at_a_message_that_fails_every_when_or_moves_past_its_m
         for _ in 2..=4 {
             order(&shell, "orders.eu").await;
         }
+        assert_ended(
+            &shell.run("jetsink check --connect >&2").await,
+            78,
+            "subject_unmasked",
+        );
         let service = Service::start(&shell, "");
         let listed = service.holds(name).await;
         assert_eq!(stored(&shell, "a.db"), [1, 2]);
