@@ -37,7 +37,7 @@ pub enum NewerValue {
     BeforeCopy(u64),
 }
 
-/// An old message that a command is about to write.
+/// What a message replaces, and how old it is.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LateWrite {
     /// The message, or the original of a redriven copy.
@@ -58,7 +58,7 @@ impl LateWrite {
     }
 }
 
-/// All such writes of a command.
+/// The old messages that a command is about to write.
 #[derive(Debug, Default)]
 pub(crate) struct LateWrites {
     /// The time of the last write to each target.
@@ -99,8 +99,9 @@ impl LateWrites {
         self.sequences.is_empty()
     }
 
-    /// Whether a write would replace the value that `message` has given to its `target`.
-    pub(crate) fn replaces(&self, message: Identity, target: Option<u64>) -> bool {
+    /// Whether one of the writes would replace the value that the `other` has set.
+    pub(crate) fn replaces(&self, other: LateWrite) -> bool {
+        let (message, target) = (other.original, other.target);
         let is_written_again =
             self.sequences.contains(message.sequence) && message.stored_at <= self.latest;
         let of_target = target.and_then(|target| self.last.get(&target));
@@ -108,21 +109,20 @@ impl LateWrites {
         !is_written_again && writes.any(|time| *time < message.stored_at)
     }
 
-    /// Searches these `sequences` of a stream. `target_of` gives `None` for a message that has set no value.
+    /// Searches these `sequences` of a stream. `write_of` gives `None` for a message that has set no value.
     pub(crate) async fn find_newer(
         &self,
         scanner: &StreamScanner<'_>,
         sequences: RangeInclusive<u64>,
-        archived_stream: &str,
-        target_of: impl Fn(StreamMessage) -> Option<u64> + Sync,
+        write_of: impl Fn(StreamMessage) -> Option<LateWrite> + Sync,
     ) -> Result<Option<NewerValue>, NatsError> {
         if self.is_empty() || sequences.is_empty() {
             return Ok(None);
         }
         let mut scan = scanner.range(sequences, None);
         while let Some(message) = scan.next().await? {
-            let (sequence, original) = (message.sequence, original_of(&message, archived_stream));
-            if target_of(message).is_some_and(|target| self.replaces(original, Some(target))) {
+            let sequence = message.sequence;
+            if write_of(message).is_some_and(|write| self.replaces(write)) {
                 scan.close().await;
                 let stream = scanner.stream().config.name.clone();
                 return Ok(Some(NewerValue::Message { stream, sequence }));
@@ -145,23 +145,25 @@ impl LateWrites {
             (consumer.filter_subjects.iter())
                 .filter_map(|filter| SubjectPattern::parse(filter).ok()),
         );
-        let target_of = |mut message: StreamMessage| {
+        let write_of = |mut message: StreamMessage| {
+            // A redriven or restored message is as old as its original.
+            let origin = Origin::of_repeated(&message.headers, &consumer.stream);
+            let original = origin.map_or_else(|| message.identity(), Origin::identity);
             let is_read = |subject: &str| filters.iter().any(|filter| filter.matches(subject));
             let was_read = filters.is_empty() || is_read(&message.subject);
             let partition = partition_of(&message.subject).filter(|_| has_partitions);
             message.subject = without_partition(message.subject, partition);
             let message = (was_read || is_read(&message.subject)).then_some(message)?;
-            targets
-                .sink
-                .target(&targets.transformed(message.into_envelope(&source, 1))?)
+            let record = targets.transformed(message.into_envelope(&source, 1))?;
+            let target = Some(targets.sink.target(&record)?);
+            Some(LateWrite { original, target })
         };
         // A stream that was created later has other messages at the same sequences.
         let is_same_stream = stream.exists_since() <= self.latest.0;
         let first = self.sequences.min().filter(|_| is_same_stream).unwrap_or(1);
         let last = last_stored.min(stream.state.last_seq);
         let sequences = first.max(stream.state.first_seq)..=last;
-        let found = self.find_newer(scanner, sequences, &consumer.stream, target_of);
-        let found = found.await?;
+        let found = self.find_newer(scanner, sequences, write_of).await?;
 
         // A limit for each subject removes a message only for a newer one.
         let next = self.sequences.max().filter(|_| is_same_stream).unwrap_or(0) + 1;
@@ -169,17 +171,6 @@ impl LateWrites {
         let is_in_doubt = has_removed && !self.is_empty() && !stream.config.evicts_per_subject();
         Ok(found.or_else(|| is_in_doubt.then(|| NewerValue::Removed(consumer.stream.clone()))))
     }
-}
-
-/// A redriven or restored message is as old as its original.
-fn original_of(message: &StreamMessage, stream: &str) -> Identity {
-    Origin::of_repeated(&message.headers, stream).map_or_else(
-        || message.identity(),
-        |origin| Identity {
-            sequence: origin.sequence,
-            stored_at: origin.stored_at,
-        },
-    )
 }
 
 #[cfg(test)]
@@ -211,7 +202,10 @@ mod tests {
                 writes.add(LateWrite { original, target });
             }
             assert_eq!(
-                writes.replaces(other, Some(target)),
+                writes.replaces(LateWrite {
+                    original: other,
+                    target: Some(target)
+                }),
                 expected,
                 "{targets:?} {other:?}"
             );

@@ -47,10 +47,7 @@ impl Identity {
 
     /// The identity of the first original if the headers mark a redriven copy, and otherwise this one.
     pub fn before_redrives(self, headers: &Headers, stream: &str) -> Self {
-        Origin::of_redriven(headers, stream).map_or(self, |origin| Self {
-            sequence: origin.sequence,
-            stored_at: origin.stored_at,
-        })
+        Origin::of_redriven(headers, stream).map_or(self, Origin::identity)
     }
 }
 
@@ -157,6 +154,15 @@ impl<'a> Origin<'a> {
             "{COPY_ID}{}.{durable}.{}.{}",
             self.stream, self.sequence, self.stored_at.0
         )
+    }
+
+    /// The original within its stream.
+    #[must_use]
+    pub const fn identity(self) -> Identity {
+        Identity {
+            sequence: self.sequence,
+            stored_at: self.stored_at,
+        }
     }
 
     /// The headers for this origin.

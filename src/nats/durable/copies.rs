@@ -27,10 +27,7 @@ pub fn original_for(
     let is_younger = nanoseconds(&durable.created) > copy.stored_at.0;
     // A load skips the original instead.
     let skips = is_younger && has_begun_earlier && durable.load_end().is_none();
-    (skips && origin.sequence < copy.sequence).then_some(Identity {
-        sequence: origin.sequence,
-        stored_at: origin.stored_at,
-    })
+    (skips && origin.sequence < copy.sequence).then(|| origin.identity())
 }
 
 impl BoundConsumer {

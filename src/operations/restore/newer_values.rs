@@ -6,7 +6,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use jetsink_config::Settings;
 use jetsink_jetstream::api::StreamInfo;
 use jetsink_jetstream::preflight::DestinationHistory;
-use jetsink_message::envelope::bucket_of;
+use jetsink_message::envelope::{Origin, bucket_of};
 use jetsink_message::record::Record;
 use jetsink_nats::{ApiError, Connection, NatsError, StreamMessage, StreamScanner};
 use jetsink_sinks::stored_sequences;
@@ -40,18 +40,21 @@ pub(super) async fn refuse_in_stream(
         let record = Record::new(contents.message(&mut reader, head)?);
         // The consumers of an ordinary stream can take their keys from anywhere.
         let key = is_bucket.then(|| rules.copy(&record).ok()).flatten();
-        let original = head.identity.before_redrives(&record.headers, archived);
+        // The target gets the archive's own order, so a redriven copy keeps its place.
+        let original = head.identity;
         let target = key.map(|copy| hasher.hash_one(&copy.subject));
         writes.add(LateWrite { original, target });
     }
     let scanner = StreamScanner::open(connection, name, |_| {}).await?;
     let sequences = target.state.first_seq..=target.state.last_seq;
-    let key_of = |message: StreamMessage| Some(hasher.hash_one(&message.subject));
-    refuse(
-        writes
-            .find_newer(&scanner, sequences, archived, key_of)
-            .await?,
-    )
+    let write_of = |message: StreamMessage| {
+        let origin = Origin::of_restored(&message.headers, archived);
+        Some(LateWrite {
+            original: origin.map_or_else(|| message.identity(), Origin::identity),
+            target: Some(hasher.hash_one(&message.subject)),
+        })
+    };
+    refuse(writes.find_newer(&scanner, sequences, write_of).await?)
 }
 
 /// `repeats` has the sequences of the messages that the restore leaves out.
@@ -90,7 +93,7 @@ pub(super) async fn refuse_in_sink(
             continue;
         };
         let is_stored = stored.contains(sequence);
-        if is_stored && writes.replaces(write.original, write.target) {
+        if is_stored && writes.replaces(write) {
             let stream = consumer.stream.clone();
             return refuse(Some(NewerValue::Message { stream, sequence }));
         } else if !is_stored && writes.has_newer_than(write) {

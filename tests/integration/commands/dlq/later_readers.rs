@@ -267,3 +267,17 @@ async fn a_restore_into_a_sink_takes_a_redriven_message_once_and_never_after_a_n
     .await;
     assert_eq!(received(&endpoint, "/order"), [1, 2]);
 }
+
+#[tokio::test]
+async fn a_restore_into_a_stream_continues_at_a_copy_without_a_flag() {
+    let mut shell = after_redrive("").await;
+    succeeds(
+        &shell,
+        "jetsink export --stream ORDERS --sequence 2.. > a.ndjson",
+    )
+    .await;
+    shell.lose_cluster().await;
+    let restore = "jetsink restore --from a.ndjson --to ORDERS --yes";
+    succeeds(&shell, &format!("{restore} --sequence 2..2 && {restore}")).await;
+    assert_eq!(shell.client.messages("ORDERS").await.len(), 2);
+}
