@@ -10,6 +10,7 @@ use jetsink_harness::{
     Client, DEADLINE, Daemon, RawClient, Sandbox, ServerKind, Settings, ensure, eventually, letter,
     on_both, oversized, sequences, small, start_dlq,
 };
+use jetsink_message::envelope::SourceNames;
 use jetsink_message::envelope::builder::envelope;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
@@ -241,7 +242,10 @@ async fn followed(sandbox: &Sandbox, settings: &Settings) {
     let told = async {
         for number in 1u64.. {
             let payload = format!("{{\"number\":{number}}}");
-            let envelope = envelope(number).payload(payload).build();
+            let envelope = envelope(number)
+                .source(SourceNames::shared("A", "w"))
+                .payload(payload)
+                .build();
             let size = (Stage::Size, ReasonCode::PayloadTooLarge);
             sandbox
                 .client

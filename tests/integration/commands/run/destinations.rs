@@ -80,7 +80,7 @@ async fn a_durable_is_named_by_its_destination_and_not_by_credentials() {
         (
             "clickhouse-80f8a7101c12",
             &[
-                "clickhouse://a:hunter2@db/shop",
+                "clickhouse+http://a:hunter2@db/shop",
                 "clickhouse://db:8123/shop",
             ],
         ),

@@ -85,7 +85,7 @@ async fn only_a_first_run_and_a_mask_warn_after_a_few_messages() {
         ),
         (
             "mask-condition",
-            r#"when = "payload.total > 5", mask = ["payload.total"]"#,
+            r#"when = "payload.total > 5", mask = ["payload.total"] }, {"#,
             true,
         ),
     ] {

@@ -2,7 +2,7 @@
 
 use jetsink_harness::Rig;
 use jetsink_harness::audit::store;
-use jetsink_message::envelope::{Envelope, Origin};
+use jetsink_message::envelope::{Envelope, Origin, REQUEST_KEY_HEADER, RequestKey};
 use jetsink_sinks_kit::conformance::message;
 use serde_json::json;
 
@@ -24,6 +24,8 @@ fn copy(sequence: u64, original: &Envelope, id: &'static str) -> Envelope {
     }
     copy.headers.append("Nats-Msg-Id", id);
     copy.headers.append("Jetsink-Redrive-Count", "1");
+    let key = RequestKey::Own.header_value(&copy.headers, origin.stream);
+    copy.headers.append(REQUEST_KEY_HEADER, key.unwrap());
     copy
 }
 
