@@ -278,6 +278,7 @@ const ELSEWHERE: &[&str] = &[
     "decode_failed",
     "expression_failed",
     "path_mismatch",
+    "mask_bypassed",
     "abandoned",
     "destination_failed",
     "undeliverable_message",

@@ -411,7 +411,14 @@ async fn a_dry_run_says_what_the_run_does() {
         of_every_kind(&rig).await;
         let file = rig.folder().join("small.toml");
         std::fs::write(&file, rig.settings_for_small().text()).unwrap();
-        let mut words = vec!["redrive", "--yes", "-c", file.to_str().unwrap()];
+        let mut words = vec![
+            "redrive",
+            "--durable",
+            "w",
+            "--yes",
+            "-c",
+            file.to_str().unwrap(),
+        ];
         words.extend(through.then_some("--through-pipeline"));
         let dry = dlq(
             &rig.server,
