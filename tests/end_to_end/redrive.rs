@@ -406,7 +406,7 @@ async fn of_every_kind(rig: &Rig) {
 
 #[tokio::test]
 async fn a_dry_run_says_what_the_run_does() {
-    for (through, kept) in [(false, &[2, 3, 4, 5, 6][..]), (true, &[4, 6, 7])] {
+    for (through, kept) in [(false, &[2, 3, 4, 5, 6][..]), (true, &[6, 7])] {
         let rig = Rig::start().await;
         of_every_kind(&rig).await;
         let file = rig.folder().join("small.toml");
