@@ -89,21 +89,25 @@ impl RuleSettings {
             let EditTarget::Body(steps) = &hidden.target else {
                 continue;
             };
-            for flow in &flows {
-                let Some(source) = source_in_body(flow) else {
-                    continue;
+            let carriers = flows.iter().filter_map(|flow| {
+                let source = source_in_body(flow)?;
+                let rest = hidden.target.rest_below(&source)?;
+                let is_masked = self.hides_target(&destination(&top, flow, rest));
+                let path = MovedPath {
+                    path: hidden.path.clone(),
+                    steps: steps.clone(),
+                    source: [&source, rest].concat(),
+                    form: flow.form,
                 };
-                if let Some(rest) = hidden.target.rest_below(&source)
-                    && !self.hides_target(&destination(&top, flow, rest))
-                {
-                    moved.push(MovedPath {
-                        path: hidden.path.clone(),
-                        steps: steps.clone(),
-                        source: [&source, rest].concat(),
-                        form: flow.form,
-                    });
-                }
-            }
+                Some((path, is_masked))
+            });
+            let (masked, plain): (Vec<_>, Vec<_>) = carriers.partition(|(_, is_masked)| *is_masked);
+            // If the value itself reaches its mask, nothing is suspect about what is derived from it.
+            let is_suspect = |path: &MovedPath| {
+                path.form != FlowForm::Derived
+                    || !masked.iter().any(|(other, _)| other.source == path.source)
+            };
+            moved.extend(plain.into_iter().map(|(path, _)| path).filter(is_suspect));
         }
         moved
     }
