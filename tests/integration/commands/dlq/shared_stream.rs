@@ -2,10 +2,12 @@
 
 use jetsink_base::reason::{ReasonCode, Stage};
 use jetsink_dead_letter::Format;
-use jetsink_harness::{Rig, dlq, letter, sequences};
+use jetsink_harness::{Rig, Sandbox, ServerKind, dlq, letter, sequences};
 use jetsink_message::envelope::SourceNames;
 use jetsink_message::envelope::builder::envelope;
 use serde_json::json;
+
+use crate::commands::check::granted::restricted;
 
 const BOTH: &str = "dead letters by durable: billing on SRC (1), w on SRC (1)\n";
 
@@ -179,4 +181,32 @@ async fn a_message_that_the_durable_does_not_filter_is_not_reported_as_accepted(
         "{}",
         ran.err
     );
+}
+
+#[tokio::test]
+async fn a_letter_stays_if_the_other_durables_cannot_be_listed() {
+    let mut sandbox = Sandbox::start(ServerKind::New).await;
+    sandbox.stream("SRC", json!({})).await;
+    sandbox.durable("SRC", "w", json!({})).await;
+    let original = envelope(1)
+        .source(SourceNames::shared("SRC", "w"))
+        .subject("src.a")
+        .build();
+    let cause = (Stage::Sink, ReasonCode::SinkRefused);
+    let parts = letter(&original, cause, Format::Json, 65_536);
+    sandbox.client.store_parts("dlq.w", parts).await;
+    let mut settings = sandbox.settings("SRC");
+    let block = r#"permissions: { publish: { deny: ["$JS.API.CONSUMER.LIST.>"] } }"#;
+    restricted(&mut sandbox, &mut settings, block).await;
+
+    let kept = sandbox.run(&settings, &["dlq", "redrive", "--yes"]).await;
+    assert!(
+        kept.code == Some(1) && kept.err.contains("cannot be listed"),
+        "{kept:?}"
+    );
+    assert!(sandbox.client.messages("SRC").await.is_empty());
+
+    let allowed = ["dlq", "redrive", "--yes", "--allow-repeats"];
+    sandbox.run(&settings, &allowed).await.assert_success();
+    assert_eq!(sandbox.client.messages("SRC").await.len(), 1);
 }

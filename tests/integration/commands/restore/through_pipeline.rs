@@ -164,17 +164,23 @@ async fn a_table_with_a_key_is_completed_after_the_stream_has_forgotten() {
 }
 
 #[tokio::test]
-async fn a_transformed_record_passes_a_pipeline_with_masks_only_with_an_entry() {
-    let shell = Shell::new(ServerKind::New).await;
-    let masks = "[[transform.rules]]\nmask = ['payload.email']\n";
-    write_config(&shell, "table", &format!("{TABLE}{masks}"));
-    let mut transformed = record(1, 1, &stock(1, 10));
-    transformed["transformed"] = true.into();
-    write_archive(&shell, "a.ndjson", [transformed]);
-    let listed = refused(&shell, REBUILD, "mask_skipped").await;
-    let accepted = accepting_by_variable(REBUILD, &listed);
-    shell.run(&accepted).await.assert_success();
-    assert_eq!(rows(&shell), [(1, 1, 10)]);
+async fn a_transformed_record_passes_a_pipeline_with_masks_or_filters_only_with_an_entry() {
+    for (step, skipped) in [
+        ("mask = ['payload.email']", "payload.email"),
+        ("keep = 'payload.n > 100'", "filter"),
+    ] {
+        let shell = Shell::new(ServerKind::New).await;
+        let config = format!("{TABLE}[[transform.rules]]\n{step}\n");
+        write_config(&shell, "table", &config);
+        let mut transformed = record(1, 1, &stock(1, 10));
+        transformed["transformed"] = true.into();
+        write_archive(&shell, "a.ndjson", [transformed]);
+        let listed = refused(&shell, REBUILD, "mask_skipped").await;
+        let accepted = accepting_by_variable(REBUILD, &listed);
+        assert!(accepted.contains(skipped), "{accepted}");
+        shell.run(&accepted).await.assert_success();
+        assert_eq!(rows(&shell), [(1, 1, 10)]);
+    }
 }
 
 #[tokio::test]
