@@ -5,7 +5,7 @@ use std::fs;
 
 use async_nats::HeaderMap;
 use jetsink_harness::shell::{Shell, assert_ended};
-use jetsink_harness::{Endpoint, ServerKind};
+use jetsink_harness::{Endpoint, ServerKind, eventually};
 use serde_json::{Value, json};
 
 use crate::commands::run::changes::support::{concurrently, execute, received, select, succeeds};
@@ -68,10 +68,15 @@ async fn after_redrive(flags: &str) -> Shell {
     run(&shell, "a").await;
     write_table(&shell, "a", "");
     fs::write(shell.path("new.json"), r#"{"id":1}"#).unwrap();
-    succeeds(
-        &shell,
-        &format!("sleep 1; jetsink dlq redrive -c a.toml --yes {flags}"),
-    )
+    let redrive = format!("jetsink dlq redrive -c a.toml --yes {flags}");
+    eventually("the end of the duplicate window", async || {
+        let ran = shell.run(&redrive).await;
+        if ran.err.contains("(duplicate window)") {
+            return Err(ran.err);
+        }
+        ran.assert_success();
+        Ok(())
+    })
     .await;
     run(&shell, "a").await;
     assert_eq!(sequences(&shell, "a"), [2, 3]);
