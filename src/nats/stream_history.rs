@@ -73,10 +73,7 @@ impl StreamHistory for ServerHistory {
     ) -> BoxFuture<'_, Result<Option<Identity>, StreamUnavailable>> {
         Box::pin(async move {
             match self.reader.next(sequence, ">").await {
-                Ok(message) => Ok(Some(Identity {
-                    sequence: message.sequence,
-                    stored_at: message.stored_at,
-                })),
+                Ok(message) => Ok(Some(message.identity())),
                 Err(ApiError::MessageNotFound) => Ok(None),
                 Err(error) => Err(StreamUnavailable::new(error.to_string())),
             }

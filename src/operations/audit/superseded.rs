@@ -218,10 +218,7 @@ async fn read_keys(auditor: &Auditor<'_>, rows: &mut NewerRows) -> Result<(), Au
         rows.truncate.take_if(|truncate| {
             truncate.sequence == message.sequence && !truncate.stored_at.fits(message.stored_at)
         });
-        let identity = Identity {
-            sequence: message.sequence,
-            stored_at: message.stored_at,
-        };
+        let identity = message.identity();
         let is_consumed = auditor.snapshot.durable_of(&message.subject).is_some();
         let key = auditor.predictor.key(message, &auditor.sink_readers);
         // Other pipelines can share the table, and their messages need not give a key here.

@@ -184,10 +184,7 @@ fn original_of(id: &str, source: &str) -> Option<Identity> {
     let (_, durable) = id.strip_prefix(COPY_ID)?.split_once('.')?;
     durable
         .starts_with(Origin::RESTORE_PREFIX)
-        .then_some(Identity {
-            sequence: origin.sequence,
-            stored_at: origin.stored_at,
-        })
+        .then_some(origin.identity())
 }
 
 #[cfg(test)]

@@ -91,10 +91,7 @@ async fn next_message(
         .collect();
     for filter in filters {
         match reader.next(from, filter).await {
-            Ok(message) => found.push(Identity {
-                sequence: message.sequence,
-                stored_at: message.stored_at,
-            }),
+            Ok(message) => found.push(message.identity()),
             Err(ApiError::MessageNotFound) => {}
             Err(error) => return Err(error),
         }
